@@ -16,8 +16,8 @@ CARGO_TARGET_DIR ?= target
 SUDO ?= $(if $(DESTDIR)$(filter 0,$(shell id -u)),,sudo)
 
 programs = control-plane pop-node meshctl
-units = control-plane.service control-signer.service pop-node.service pop-announce.service \
-  voxmesh-gateway.service voxmesh-desk.service voxmesh-proxy.service \
+units = control-plane.service control-signer.service pop-node.service pop-node@.service \
+  pop-announce.service voxmesh-gateway.service voxmesh-desk.service voxmesh-proxy.service \
   voxmesh-backup.service voxmesh-backup.timer voxmesh-backup.path
 examples = control-plane.toml control-user.conf pop-node.toml app-node.toml gateway.toml \
   proxy.toml nginx.conf Caddyfile overlay-qos.nft prometheus.yml alerts.yml grafana/*.json

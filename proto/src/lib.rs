@@ -28,6 +28,7 @@ pub mod schema;
 pub mod screening;
 pub mod short_codes;
 mod sickness;
+pub mod site;
 pub mod sound;
 pub mod spelling;
 pub mod symptom;

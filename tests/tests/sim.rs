@@ -201,10 +201,11 @@ fn assert_near(name: &str, computed: f64, simulated: f64) {
 
 #[test]
 fn scale_ten_thousand_calls_lose_a_region_as_planned() {
-    let (scenario, plan) = Scenario::planned(10_000, Duration::from_secs(180));
+    let (scenario, plan) = Scenario::planned(10_000, Duration::from_secs(180), 2);
     let report = run_at_scale(scenario);
     assert!(report.peak_calls >= 9_900 && report.answered_percent().iter().all(|it| *it >= 98.0));
-    assert!(report.saved * 100 >= report.affected * 90);
+    assert!(report.saved * 100 >= report.affected * 90 && report.saved_percent() >= 99.0);
+    assert!(report.gap(0.99) <= Duration::from_secs(15));
     assert!(report.reinvites_refused == 0 && report.peak_invites <= scenario.carrier_rate);
     assert!(report.audio_delays.len() > 50 && report.ended_unheard == 0);
     assert!(report.audio_delays.iter().all(|delay| *delay < Duration::from_secs(1)));
@@ -215,7 +216,7 @@ fn scale_ten_thousand_calls_lose_a_region_as_planned() {
 
 #[test]
 fn scale_pops_that_do_not_know_a_carriers_rate_slow_down_on_503() {
-    let (planned, _) = Scenario::planned(3_000, Duration::from_secs(40));
+    let (planned, _) = Scenario::planned(3_000, Duration::from_secs(40), 1);
     let report = run_at_scale(Scenario { knows_rate: false, carrier_rate: 60, ..planned });
     // They begin at 13 times that rate.
     assert!(report.reinvites_refused > 0 && report.reinvites_refused < 3 * report.legs_moved);
@@ -225,7 +226,7 @@ fn scale_pops_that_do_not_know_a_carriers_rate_slow_down_on_503() {
 
 #[test]
 fn scale_a_mesh_without_headroom_loses_the_calls_that_were_forecast() {
-    let (mut scenario, _) = Scenario::planned(3_000, Duration::from_secs(60));
+    let (mut scenario, _) = Scenario::planned(3_000, Duration::from_secs(60), 1);
     // A call across POPs needs no room, because its lost leg joins the other.
     scenario.demand.across_pops = 0.0;
     let report = run_at_scale(Scenario { max_calls: 150, carrier_rate: 2_000, ..scenario });
@@ -236,7 +237,7 @@ fn scale_a_mesh_without_headroom_loses_the_calls_that_were_forecast() {
 
 #[test]
 fn scale_slow_pops_fail_to_answer() {
-    let (mut scenario, _) = Scenario::planned(600, Duration::from_secs(20));
+    let (mut scenario, _) = Scenario::planned(600, Duration::from_secs(20), 1);
     scenario.costs.setup_us_per_leg = 800_000.0;
     assert!(scenario.run(|_| {}).answered_percent()[0] < 90.0);
 }

@@ -64,6 +64,8 @@ pub enum Target {
     /// The control node that leads when the time comes.
     Leader,
     Pop(String),
+    /// The POPs of a site.
+    Site(String),
     /// All nodes of a region.
     Region(String),
     /// The region of the control node that leads when the time comes.
@@ -127,6 +129,11 @@ impl Target {
             ["control", "plane"] => Self::ControlPlane,
             ["control", "leader"] => Self::Leader,
             ["pop", name] => Self::Pop(pop(name)?),
+            ["site", name] => {
+                let is_known = mesh.members.values().any(|site| site == name);
+                ensure!(is_known, "no region has {name:?} in its sites");
+                Self::Site((*name).to_owned())
+            }
             ["region", "of", "leader"] => Self::RegionOfLeader,
             ["region", "of", "follower"] => Self::RegionOfFollower,
             ["region", name] => {
@@ -145,7 +152,7 @@ impl Target {
                 Self::Upstream(pop(name)?, number)
             }
             _ => bail!(
-                "{text:?} is not a target; write pop NAME, app NAME, region NAME, region of leader, \
+                "{text:?} is not a target; write pop NAME, site NAME, app NAME, region NAME, region of leader, \
                  region of follower, control plane, control leader, upstream NAME/0 or all nodes"
             ),
         })
@@ -160,6 +167,7 @@ impl fmt::Display for Target {
             Self::ControlPlane => f.write_str("control plane"),
             Self::Leader => f.write_str("control leader"),
             Self::Pop(pop) => write!(f, "pop {pop}"),
+            Self::Site(site) => write!(f, "site {site}"),
             Self::Region(region) => write!(f, "region {region}"),
             Self::RegionOfLeader => f.write_str("region of leader"),
             Self::RegionOfFollower => f.write_str("region of follower"),
@@ -183,14 +191,15 @@ impl Fault {
             Verb::Starve => !matches!(self.target, T::Upstream(..)),
             Verb::Cut => matches!(self.target, T::Upstream(..) | T::Region(_)),
             Verb::Flap => matches!(self.target, T::Upstream(..)),
-            Verb::Crash | Verb::Drain | Verb::LosePackets | Verb::SlowDisk | Verb::JumpClock => {
+            Verb::Drain => matches!(self.target, T::Pop(_) | T::Site(_)),
+            Verb::Crash | Verb::LosePackets | Verb::SlowDisk | Verb::JumpClock => {
                 matches!(self.target, T::Pop(_))
             }
             Verb::Kill | Verb::Pause | Verb::Silence => {
                 !matches!(self.target, T::Upstream(..) | T::All)
             }
             Verb::Upgrade => matches!(self.target, T::All | T::ControlPlane | T::Pop(_)),
-            Verb::Restart => matches!(self.target, T::All | T::Pop(_)),
+            Verb::Restart => matches!(self.target, T::All | T::Pop(_) | T::Site(_)),
         };
         ensure!(fits, "{} cannot be applied to {:?}", self.verb, self.target.to_string());
         match (self.verb, self.lasts) {
@@ -216,6 +225,7 @@ impl Fault {
             && matches!(
                 self.target,
                 Target::Pop(_)
+                    | Target::Site(_)
                     | Target::Region(_)
                     | Target::RegionOfLeader
                     | Target::RegionOfFollower
@@ -246,6 +256,7 @@ impl Fault {
             Target::App(_) => [MENU, QUEUE, ROOM].contains(&flow.to.as_str()),
             Target::Pop(pop) => ends.contains(&pop) || flow.to == QUEUE,
             Target::Upstream(pop, _) => ends.contains(&pop) && flow.from != flow.to,
+            Target::Site(site) => ends.iter().any(|pop| mesh.members.get(*pop) == Some(site)),
             Target::Region(region) => in_region(region),
             Target::RegionOfLeader => led.is_some_and(in_region),
             Target::RegionOfFollower => {
@@ -270,6 +281,7 @@ mod tests {
         };
         Regions {
             regions: vec![region("eu", "fra1"), region("us", "iad1"), region("ap", "sin1")],
+            members: <_>::default(),
             rtt: Duration::ZERO,
             jitter: Duration::ZERO,
             loss: 0.0,

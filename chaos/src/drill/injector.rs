@@ -15,6 +15,7 @@ use crate::wan::Profile;
 pub(crate) struct FaultInjector {
     /// Upstreams of each POP.
     upstreams: u8,
+    members: BTreeMap<String, String>,
     /// Region of each control node, by id from 1.
     control: Vec<String>,
     /// The profiles of cut links, to restore them.
@@ -27,7 +28,8 @@ impl FaultInjector {
     pub(crate) fn new(topology: &Topology) -> Self {
         let upstreams = topology.upstreams;
         let control = topology.control.clone();
-        Self { upstreams, control, before: BTreeMap::new(), host_faults: Vec::new() }
+        let members = topology.members.clone();
+        Self { upstreams, members, control, before: BTreeMap::new(), host_faults: Vec::new() }
     }
 
     /// The nodes that a target means now; `led` is the region of the leader.
@@ -40,6 +42,12 @@ impl FaultInjector {
             }
             Target::Leader => leader(mesh).await.map(Node::Control).into_iter().collect(),
             Target::App(id) | Target::Pop(id) => vec![Node::pop(id)],
+            Target::Site(site) => self
+                .members
+                .iter()
+                .filter(|(_, of)| *of == site)
+                .map(|(pop, _)| Node::pop(pop))
+                .collect(),
             Target::Region(region) => self.in_region(mesh, region),
             Target::RegionOfLeader => led.map(|r| self.in_region(mesh, r)).unwrap_or_default(),
             Target::RegionOfFollower => {

@@ -65,14 +65,14 @@ macro_rules! built_in {
 }
 
 /// The drills that are compiled in: name, text.
-const BUILT_IN: [(&str, &str); 36] = built_in! {
+const BUILT_IN: [(&str, &str); 39] = built_in! {
     "app-host-kill" "app-kill" "app-pop-kill" "browsers-pop-kill" "browsers-pop-silent" "carriers"
     "clock-jump" "control-plane-gone" "disk-slow" "drain" "fifteen-pops" "global-day"
     "guardian-full" "link-flaps" "phones-pop-kill" "pop-kill" "pop-lossy" "pop-pause" "pop-silent"
     "pop-starved" "profiles" "queue-agent-pop-kill" "queue-control-plane-gone" "queue-node-kill"
     "queue-partition" "queue-pop-kill" "queue-region-loss" "region-loss" "region-loss-leader"
-    "region-starved" "restart" "rolling-restart" "room-node-kill" "upgrade" "upgrade-pop-kill"
-    "upstream-down"
+    "region-starved" "restart" "rolling-restart" "room-node-kill" "site-drain" "site-loss"
+    "site-member-kill" "upgrade" "upgrade-pop-kill" "upstream-down"
 };
 
 /// Runs at once: each is a mesh and its calls.
@@ -297,6 +297,7 @@ pub(crate) fn topology(
         apps: lab::Apps { hosts: hosts.collect(), ..<_>::default() },
         control,
         pops: regions.iter().flat_map(pop).collect(),
+        members: mesh.members.clone(),
         upstreams: mesh.upstreams,
         seed,
         sip_tls: mesh.carriers.need_tls(),

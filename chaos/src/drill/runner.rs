@@ -348,8 +348,14 @@ impl<'a> Runner<'a> {
         match fault.verb {
             Verb::Drain => {
                 let verb = if *undo { "uncordon" } else { "drain" };
-                for node in &nodes {
-                    let done = self.mesh.meshctl_later(&["pop", verb, &node.to_string()]);
+                let names = match &fault.target {
+                    Target::Site(site) => {
+                        vec![format!("{}{site}", proto::site::PREFIX)]
+                    }
+                    _ => nodes.iter().map(ToString::to_string).collect(),
+                };
+                for name in names {
+                    let done = self.mesh.meshctl_later(&["pop", verb, &name]);
                     self.operator.push(tokio::spawn(done));
                 }
                 Ok(())

@@ -90,6 +90,7 @@ impl Control<'_> {
 pub(super) struct Pop<'a> {
     pub(super) id: &'a str,
     pub(super) region: &'a str,
+    pub(super) site: Option<&'a str>,
     pub(super) mesh: &'a str,
     pub(super) data_dir: &'a Path,
     pub(super) sip: SocketAddr,
@@ -223,6 +224,7 @@ impl Pop<'_> {
             data_dir: &'a Path,
             #[serde(skip_serializing_if = "Option::is_none")]
             heir: Option<&'a str>,
+            site: Option<&'a str>,
             location: Option<Location>,
         }
         #[derive(Serialize)]
@@ -260,11 +262,11 @@ impl Pop<'_> {
             limits: Limits,
             inherit: &'a [Inherit],
         }
-        let Self { id, region, mesh, data_dir, heir, location, .. } = *self;
+        let Self { id, region, mesh, data_dir, heir, site, location, .. } = *self;
         save(
             path,
             &File {
-                pop: Identity { id, region, mesh, data_dir, heir, location },
+                pop: Identity { id, region, mesh, data_dir, heir, site, location },
                 sip: self.sip(),
                 phones: self.phones(),
                 media: self.media(),

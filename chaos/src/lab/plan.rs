@@ -129,6 +129,7 @@ impl<'a> Plan<'a> {
             config::Pop {
                 id: &site.id,
                 region: &site.region,
+                site: self.topology.members.get(&site.id).map(String::as_str),
                 mesh: &self.topology.mesh,
                 data_dir: &self.data_dir(&node)?,
                 sip: site.sip,

@@ -1,5 +1,6 @@
 //! The description of a mesh that is to be built.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,6 +17,8 @@ pub struct Topology {
     pub control: Vec<String>,
     /// Id and region of each POP.
     pub pops: Vec<(String, String)>,
+    /// The site of each POP that is a member of one.
+    pub members: BTreeMap<String, String>,
     /// What lies between POPs; `None`: they dial each other directly.
     pub wan: Option<Profile>,
     /// The one-way delay to the control nodes and carriers of other regions.
@@ -68,6 +71,7 @@ impl Topology {
             mesh: "demo".into(),
             control: regions.iter().map(|(region, _)| (*region).to_owned()).collect(),
             pops: regions.iter().map(|(r, p)| ((*p).to_owned(), (*r).to_owned())).collect(),
+            members: BTreeMap::new(),
             wan: None,
             region_delay: None,
             upstreams: 1,

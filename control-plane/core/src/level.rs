@@ -20,7 +20,7 @@ use crate::{config, object};
 /// At that level POPs are also found sick, and phones register. Level 10 adds the commands for objects,
 /// centres, screening, the trunk options of [`has_level_10_options`], wideband apps and menus with queues. At that level
 /// a revocation also ends app tokens, which may expire, and there are API tokens, users and groups.
-/// Level 11 adds `failover.reinvite` and the results of failover tests, the `web_url` of POPs, the automatic
+/// Level 11 adds `failover.reinvite` and the results of failover tests, the `web_url` and `site` of POPs, the automatic
 /// promotion of learners, and revoked login tokens. At that level a centre cannot name another tenant's trunk,
 /// objects leave their sets, and a menu's prompt may have both `say` and `play`.
 pub const LEVELS: (u32, u32) = (1, 11);
@@ -42,6 +42,9 @@ const SPOKEN_FALLBACKS: u32 = 11;
 
 /// The level that adds the `web_url` of POPs.
 pub const WEB_URLS: u32 = 11;
+
+/// The level that adds the `site` of POPs.
+pub const SITES: u32 = 11;
 
 /// The level that adds the automatic promotion of learners.
 pub const AUTO_PROMOTE: u32 = 11;
@@ -234,6 +237,7 @@ fn fields_level(kind: &Kind) -> u32 {
         Kind::DeleteObject(delete) => level_of_kind(&delete.key),
         Kind::ChangeMembers(all) if all.changes.iter().any(asks_for_promotion) => AUTO_PROMOTE,
         Kind::RegisterPop(pop) if !pop.web_url.is_empty() => WEB_URLS,
+        Kind::RegisterPop(pop) if !pop.site.is_empty() => SITES,
         Kind::RegisterPop(pop) if pop.location.is_some() => 10,
         Kind::RegisterPop(pop) if proto::profile::phone::takes_browsers(pop) => 10,
         Kind::PutApp(app) if has_spoken_fallback(app) => SPOKEN_FALLBACKS,

@@ -13,10 +13,10 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::connect::Mesh;
-use crate::survey;
 use crate::table::{Printer, or_dash, table};
-use crate::values::duration_ms;
+use crate::values::{counted, duration_ms};
 use crate::voters::{too_few_without, voters};
+use crate::{sites, survey};
 
 #[derive(clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -26,6 +26,9 @@ pub(crate) struct Capacity {
     /// A loss also fails if its last re-INVITE would take longer than this
     #[arg(long, value_name = "DURATION", value_parser = duration_ms, default_value = "15s")]
     recovery: u64,
+    /// Also list the loss of each member of a site; it is listed anyway if the mesh would not survive it
+    #[arg(long)]
+    members: bool,
 }
 
 #[derive(clap::Subcommand)]
@@ -48,9 +51,15 @@ pub(crate) struct PlanOptions {
     /// Regions of equal size
     #[arg(long, default_value_t = 3)]
     regions: u32,
-    /// POP processes in all regions together [default: as few as signaling allows]
+    /// Sites of equal size in all regions together [default: one in each region]
+    #[arg(long)]
+    sites: Option<u32>,
+    /// POP processes in all regions together [default: as few as signaling and --host-cores allow]
     #[arg(long)]
     pops: Option<u32>,
+    /// Cores of the largest host that you would use
+    #[arg(long, value_name = "N", default_value_t = 64)]
+    host_cores: u32,
     /// Share of the calls that are transcoded
     #[arg(long, value_name = "PERCENT", value_parser = share, default_value = "0%")]
     transcoded: f64,
@@ -72,7 +81,8 @@ fn share(text: &str) -> Result<f64, String> {
 }
 
 pub(crate) fn plan(options: &PlanOptions, printer: &Printer) -> Result<()> {
-    let &PlanOptions { calls, regions, pops, transcoded, across_pops, .. } = options;
+    let &PlanOptions { calls, regions, sites, pops, host_cores, transcoded, across_pops, .. } =
+        options;
     let [hold, recovery] = [options.hold, options.recovery].map(Duration::from_millis);
     let costs: UnitCosts = match &options.costs {
         Some(path) => toml::from_str(&crate::text::read(path)?)
@@ -80,11 +90,22 @@ pub(crate) fn plan(options: &PlanOptions, printer: &Printer) -> Result<()> {
         None => UnitCosts::default(),
     };
     let plan = capacity::plan(
-        &Demand { calls, hold, regions, pops, transcoded, across_pops, recovery },
+        &Demand {
+            calls,
+            hold,
+            regions,
+            pops,
+            sites,
+            host_cores,
+            transcoded,
+            across_pops,
+            recovery,
+        },
         &costs,
     )?;
-    let warning = find_bottleneck(&plan, recovery);
+    let warning = find_bottleneck(&plan, recovery, host_cores);
     let mut text = describe_plan(&plan, regions, recovery);
+    text += &describe_hosts(&plan);
     text.extend(warning.iter().map(|warning| format!("Warning: {warning}\n")));
     printer.screen(&json!({ "plan": plan, "costs": costs, "warning": warning }), &text)?;
     Ok(())
@@ -119,7 +140,31 @@ fn describe_plan(plan: &Plan, regions: u32, recovery: Duration) -> String {
     )
 }
 
-fn find_bottleneck(plan: &Plan, recovery: Duration) -> Option<String> {
+fn describe_hosts(plan: &Plan) -> String {
+    let &Plan { pops, sites, hosts_per_site, pops_per_host, .. } = plan;
+    let of_host = |per_pop: f64| (per_pop * f64::from(pops_per_host)).ceil();
+    format!(
+        "\n{} hosts: {sites} sites of {} on {}. Each host has\n\n  \
+         POP processes       {pops_per_host} (meshctl up --members)\n  \
+         cores               {}\n  \
+         memory              {} GiB\n  \
+         bandwidth each way  {} Mbit/s\n",
+        u64::from(sites) * u64::from(hosts_per_site),
+        counted(pops / sites, "member"),
+        counted(hosts_per_site, "host"),
+        of_host(plan.cores_per_pop),
+        of_host(plan.memory_mib_per_pop / 1_024.0),
+        of_host(plan.carrier_mbit_per_pop + plan.overlay_mbit_per_pop),
+    )
+}
+
+fn find_bottleneck(plan: &Plan, recovery: Duration, host_cores: u32) -> Option<String> {
+    let cores = host_cores.min(capacity::MEDIA_THREADS_MAX + 1);
+    if plan.cores_per_pop > cores.into() {
+        return Some(format!(
+            "each POP needs more than the {cores} cores that it can use. Raise --pops."
+        ));
+    }
     let recovery = recovery.as_secs_f64();
     let problem = match plan.takeover_seconds_min {
         _ if plan.signaling_load >= 1.0 => "cannot take the new calls".to_owned(),
@@ -209,10 +254,20 @@ pub(crate) async fn run(options: Capacity, mesh: &Mesh, printer: &Printer) -> Re
     let recovery = options.recovery as f64 / 1e3;
     let mut losses = Vec::new();
     let mut regions: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-    for (pop, region) in &pops {
-        regions.entry(region).or_default().insert(pop.clone());
-        losses.push(Loss::new(format!("POP {pop}"), [pop.clone()].into(), &loads, recovery));
+    let mut sites: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+    let all = sites::fetch_pops(mesh).await?;
+    for pop in all.iter().filter(|pop| loads.contains_key(&pop.pop_id)) {
+        let id = &pop.pop_id;
+        regions.entry(&pop.region).or_default().insert(id.clone());
+        let loss = Loss::new(format!("POP {id}"), [id.clone()].into(), &loads, recovery);
+        if !pop.site.is_empty() {
+            sites.entry(&pop.site).or_default().insert(id.clone());
+        }
+        let is_listed = pop.site.is_empty() || options.members || !loss.problems.is_empty();
+        losses.extend(is_listed.then_some(loss));
     }
+    let of_site = |(site, lost)| Loss::new(format!("site {site}"), lost, &loads, recovery);
+    losses.extend(sites.into_iter().map(of_site));
     let voters = voters(mesh).await?;
     for (region, lost) in regions {
         let mut loss = Loss::new(format!("region {region}"), lost, &loads, recovery);

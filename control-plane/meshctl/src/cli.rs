@@ -112,6 +112,9 @@ pub(crate) enum Command {
     /// List, cordon, drain and delete points of presence (POPs)
     #[command(subcommand, alias = "pop")]
     Pops(crate::pops::Pop),
+    /// List sites, which are groups of POPs that share their trunks' calls
+    #[command(subcommand, alias = "site")]
+    Sites(crate::sites::Sites),
     /// Restart all nodes on the installed version, one at a time, without dropping calls
     Upgrade(crate::upgrade::Upgrade),
     /// List, find and inspect calls

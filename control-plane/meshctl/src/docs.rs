@@ -275,6 +275,7 @@ impl From<RouteDoc> for Route {
 pub(crate) struct PopDoc {
     pub(crate) id: String,
     pub(crate) region: String,
+    pub(crate) site: Option<String>,
     pub(crate) alive: bool,
     /// Set until the POP registers again.
     pub(crate) fenced: bool,
@@ -309,6 +310,7 @@ impl From<proto::control::list_pops_response::Entry> for PopDoc {
         Self {
             id: pop.pop_id,
             region: pop.region,
+            site: Some(pop.site).filter(|site| !site.is_empty()),
             alive: entry.alive,
             fenced: pop.fenced,
             cordoned: pop.cordoned,

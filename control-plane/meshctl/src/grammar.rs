@@ -33,7 +33,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         ],
     ),
     ("Monitoring", &["console", "serve", "status", "health", "doctor", "top", "calls", "paths"]),
-    ("Cluster", &["pops", "control", "takeovers", "drills", "capacity", "dns"]),
+    ("Cluster", &["pops", "sites", "control", "takeovers", "drills", "capacity", "dns"]),
     ("Routing", &["trunks", "phones", "routes", "prices"]),
     ("Number", &["numbers", "tenants", "porting", "compliance"]),
     ("Application", &["apps", "menus", "recordings", "domains", "tickets"]),

@@ -61,6 +61,7 @@ mod routes;
 mod rows;
 mod script;
 mod setup;
+mod sites;
 mod status;
 mod survey;
 mod table;
@@ -226,6 +227,7 @@ async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow:
         Command::Status => return status::run(mesh, printer).await,
         Command::Upgrade(order) => upgrade::run(&order, mesh, printer).await?,
         Command::Hosts(command) => hosts::run(command, mesh, printer).await?,
+        Command::Sites(command) => sites::run(command, mesh, printer).await?,
         Command::Pops(command) => pops::run(command, mesh, printer).await?,
         Command::Calls(command) => calls::run(command, mesh, printer).await?,
         Command::Bans(command) => bans::run(command, mesh, printer).await?,

@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 use std::io::Write as _;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use clap::{Args, Subcommand};
+use futures_util::future::try_join_all;
 use proto::control::pops_client::PopsClient;
 use proto::control::{ListPopsRequest, ListPopsResponse, SteerPopRequest, SteerPopResponse};
 use serde_json::json;
@@ -16,6 +17,7 @@ use crate::connect::{Channel, LIST_BYTES_MAX, Mesh, options};
 use crate::docs::PopDoc;
 use crate::pop_state::PopState;
 use crate::refusal::Refusal;
+use crate::sites;
 use crate::table::{Printer, or_dash};
 use crate::values::{counted, duration_ms};
 
@@ -30,8 +32,9 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the call count may stall before the POP is asked why; also the timeout of that request.
 const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-const HEAD: [&str; 10] =
-    ["POP", "REGION", "STATE", "CALLS", "EPOCH", "VIEW", "OVERLAY", "SIP", "VERSION", "WEB"];
+const HEAD: [&str; 11] = [
+    "POP", "REGION", "STATE", "CALLS", "EPOCH", "VIEW", "OVERLAY", "SIP", "VERSION", "WEB", "SITE",
+];
 
 #[derive(Subcommand)]
 pub(crate) enum Pop {
@@ -46,7 +49,7 @@ pub(crate) enum Pop {
     },
     /// Stop sending new calls to a POP; calls in progress continue
     Cordon {
-        /// POP name
+        /// POP name, or site:NAME for all members of a site
         name: String,
         #[command(flatten)]
         write: Write,
@@ -63,7 +66,7 @@ pub(crate) enum Pop {
     },
     /// Let a cordoned or drained POP accept calls again
     Uncordon {
-        /// POP name
+        /// POP name, or site:NAME for all members of a site
         name: String,
         #[command(flatten)]
         write: Write,
@@ -72,7 +75,7 @@ pub(crate) enum Pop {
 
 #[derive(Args)]
 pub(crate) struct Drain {
-    /// POP name
+    /// POP name, or site:NAME for all members of a site
     name: String,
     /// Start the drain and return immediately
     #[arg(long)]
@@ -113,8 +116,26 @@ async fn steer(
     mesh: &Mesh,
     ask: impl AsyncFn(Channel, Request<SteerPopRequest>) -> Result<Response<SteerPopResponse>, Status>,
 ) -> Result<u64> {
-    let request = SteerPopRequest { options: options(write), pop_id: name.to_owned() };
-    Ok(mesh.call(request, ask).await?.header.unwrap_or_default().revision)
+    steer_each(&sites::expand(&[name.to_owned()], mesh).await?, write, mesh, ask).await
+}
+
+async fn steer_each(
+    pops: &[String],
+    write: &Write,
+    mesh: &Mesh,
+    ask: impl AsyncFn(Channel, Request<SteerPopRequest>) -> Result<Response<SteerPopResponse>, Status>,
+) -> Result<u64> {
+    let mut revision = 0;
+    for pop_id in pops.iter().cloned() {
+        let mut options = options(write);
+        // A request id stands for one write.
+        if let Some(options) = options.as_mut().filter(|_| pops.len() > 1) {
+            options.request_id += &format!("-{pop_id}");
+        }
+        let response = mesh.call(SteerPopRequest { options, pop_id }, &ask).await?;
+        revision = response.header.unwrap_or_default().revision;
+    }
+    Ok(revision)
 }
 
 /// Drains a POP as a step of a larger command.
@@ -122,8 +143,7 @@ pub(crate) async fn empty(name: &str, timeout_ms: u64, mesh: &Mesh) -> Result<()
     let write = Write { request_id: None, dry_run: false };
     let ask = async |channel, request| PopsClient::new(channel).drain(request).await;
     let revision = steer(name, &write, mesh, ask).await?;
-    let drain = Drain { name: name.into(), no_wait: false, wait_at_most: Some(timeout_ms), write };
-    wait(&drain, revision, mesh, Instant::now()).await.map(drop)
+    wait(name, Some(timeout_ms), revision, mesh, Instant::now()).await.map(drop)
 }
 
 /// Undoes [`empty`], and returns the revision.
@@ -146,11 +166,18 @@ async fn entries(mesh: &Mesh, read: Read) -> Result<ListPopsResponse> {
 
 async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let entries = entries(mesh, read).await?.pops;
-    let pops: Vec<PopDoc> = entries.into_iter().map(Into::into).collect();
-    let rows: Vec<Vec<String>> = pops.iter().map(row).collect();
-    let has_web = pops.iter().any(|pop| pop.web_url.is_some());
-    let head: Vec<&str> = HEAD.into_iter().filter(|column| has_web || *column != "WEB").collect();
-    printer.list(&pops, &head, &rows)
+    print(&Vec::from_iter(entries.into_iter().map(Into::into)), printer)
+}
+
+pub(crate) fn print(pops: &[PopDoc], printer: &Printer) -> Result<()> {
+    let is_shown = |column: &&str| match *column {
+        "WEB" => pops.iter().any(|pop| pop.web_url.is_some()),
+        "SITE" => pops.iter().any(|pop| pop.site.is_some()),
+        _ => true,
+    };
+    let head = Vec::from_iter(HEAD.into_iter().filter(is_shown));
+    let cells = |pop| HEAD.iter().zip(row(pop)).filter(|(it, _)| head.contains(it)).map(|it| it.1);
+    printer.list(&pops, &head, &Vec::from_iter(pops.iter().map(|pop| cells(pop).collect())))
 }
 
 async fn show(name: &str, read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
@@ -193,19 +220,39 @@ fn row(pop: &PopDoc) -> Vec<String> {
         or_dash(pop.sip_addresses.join(" ")),
         or_dash(&pop.version),
         or_dash(pop.web_url.as_deref().unwrap_or_default()),
+        or_dash(pop.site.as_deref().unwrap_or_default()),
     ]
 }
 
 async fn drain(drain: &Drain, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let name = &drain.name;
+    let mut pops = vec![name.clone()];
+    if proto::site::is_named(&pops) {
+        let mut members = sites::fetch_pops(mesh).await?;
+        let ids = proto::site::expand(&pops, &members)?;
+        members.retain(|pop| ids.contains(&pop.pop_id) && !pop.fenced);
+        ensure!(!members.is_empty(), "all members of {name} are lost, and have no calls");
+        // Otherwise the first member's calls would move to the next. A cordon would end a drain.
+        let open = members.iter().filter(|pop| !pop.draining).map(|pop| pop.pop_id.clone());
+        let write = Write { request_id: None, dry_run: drain.write.dry_run };
+        let ask = async |channel, request| PopsClient::new(channel).cordon(request).await;
+        steer_each(&Vec::from_iter(open), &write, mesh, ask).await?;
+        pops = members.into_iter().map(|pop| pop.pop_id).collect();
+    }
     let ask = async |channel, request| PopsClient::new(channel).drain(request).await;
-    let revision = steer(name, &drain.write, mesh, ask).await?;
+    let revision = steer_each(&pops, &drain.write, mesh, ask).await?;
     if drain.no_wait || drain.write.dry_run {
         let sentence = format!("{name} is draining, as of revision {revision}");
         return printer.done(&json!({ "draining": name, "revision": revision }), &sentence);
     }
     let began = Instant::now();
-    let moved = wait(drain, revision, mesh, began).await?;
+    let mut moved = 0;
+    // A member that is empty may still get the other leg of a call from one that is not.
+    for is_first_pass in [true, false].into_iter().take(pops.len()) {
+        let wait = |pop| wait(pop, drain.wait_at_most, revision, mesh, began);
+        let peaks = try_join_all(pops.iter().map(String::as_str).map(wait)).await?;
+        moved += if is_first_pass { peaks.into_iter().sum() } else { 0 };
+    }
     let seconds = began.elapsed().as_secs_f64();
     let sentence =
         format!("{name} carries no call any more: {moved} moved or ended in {seconds:.0} s");
@@ -215,8 +262,13 @@ async fn drain(drain: &Drain, mesh: &Mesh, printer: &Printer) -> Result<()> {
 }
 
 /// Waits until the POP has seen the drain order and carries no call. Returns its peak call count.
-async fn wait(drain: &Drain, revision: u64, mesh: &Mesh, began: Instant) -> Result<u32> {
-    let name = &drain.name;
+async fn wait(
+    name: &str,
+    timeout_ms: Option<u64>,
+    revision: u64,
+    mesh: &Mesh,
+    began: Instant,
+) -> Result<u32> {
     let mut peak = 0;
     let mut last = None;
     let mut last_report = began;
@@ -227,7 +279,7 @@ async fn wait(drain: &Drain, revision: u64, mesh: &Mesh, began: Instant) -> Resu
     loop {
         let all = entries(mesh, Read::default()).await?;
         let found = all.pops.into_iter().chain(all.app_nodes);
-        let mut found = found.filter(|e| e.pop.as_ref().is_some_and(|pop| pop.pop_id == *name));
+        let mut found = found.filter(|e| e.pop.as_ref().is_some_and(|pop| pop.pop_id == name));
         let Some(entry) = found.next() else {
             bail!("POP \"{name}\" is no longer a member of this mesh")
         };
@@ -276,7 +328,7 @@ async fn wait(drain: &Drain, revision: u64, mesh: &Mesh, began: Instant) -> Resu
                 "no heartbeats arrive from POP \"{name}\": see `meshctl pops list`; it stays draining"
             );
         }
-        if drain.wait_at_most.is_some_and(|ms| began.elapsed() >= Duration::from_millis(ms)) {
+        if timeout_ms.is_some_and(|ms| began.elapsed() >= Duration::from_millis(ms)) {
             let why = obstacles(mesh, name).await;
             bail!(
                 "POP \"{name}\" still carries {}; it stays draining: run the same command \

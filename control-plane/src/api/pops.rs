@@ -53,6 +53,10 @@ impl Pops for Api {
             {
                 pop.web_url.clear();
             }
+            if !pop.site.is_empty() && !self.0.cluster.has_level(control_core::level::SITES).await?
+            {
+                pop.site.clear();
+            }
             let kind = command::Kind::RegisterPop(pop);
             let (outcome, header) = self.0.cluster.write(&caller, request.options, kind).await?;
             let outcome::Kind::Pop(pop) = outcome else {

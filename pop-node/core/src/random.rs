@@ -7,3 +7,8 @@ pub const fn splitmix(state: u64) -> u64 {
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     z ^ (z >> 31)
 }
+
+/// Continues a rendezvous hash. POPs of all releases must compute the same.
+pub(crate) fn hash(start: u64, bytes: &[u8]) -> u64 {
+    bytes.iter().fold(start, |hash, byte| splitmix(hash ^ u64::from(*byte)))
+}

@@ -402,6 +402,7 @@ pub fn control_settings(config: &Config, links: &link::Links) -> control::Settin
         phone_addresses: config.public_phone_addresses(),
         location: config.location.clone(),
         web_url: if config.is_pop { config.web_url.clone() } else { String::new() },
+        site: if config.is_pop { config.site.clone() } else { String::new() },
         version: env!("CARGO_PKG_VERSION").to_owned(),
         // The control plane fills in the rest.
         ..<_>::default()

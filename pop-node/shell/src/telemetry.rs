@@ -170,7 +170,7 @@ table! {
     TRUNK_CALLS = Gauge "pop_trunk_calls" Count
         "Calls of a trunk now; trunks beyond 100 count as `_other` {trunk, direction}";
     TRUNK_CALLS_LIMIT = Gauge "pop_trunk_calls_limit" Count
-        "A trunk's max_calls, for both directions together, if it has one {trunk}";
+        "A trunk's max_calls, or this member's share of it, for both directions together {trunk}";
     TRUNK_ATTEMPTS = Counter "pop_trunk_attempts_total" Count
         "Call attempts: answered, busy, unanswered, refused by this POP, or failed {trunk, direction, outcome}";
     TRUNK_RESPONSES = Counter "pop_trunk_responses_total" Count

@@ -72,7 +72,7 @@ const ENCRYPTIONS: &[Choice] = &[
 pub static BASIC: &[Setting] = &[
     Setting {
         key: "pops",
-        help: "POPs that connect to the peer, in order of preference.",
+        help: "POPs that connect to the peer, in order of preference; site:NAME for the members of a site.",
         slot: |t| Slot::Texts(&mut t.pop_ids),
     },
     Setting {
@@ -122,7 +122,7 @@ pub static BASIC: &[Setting] = &[
     },
     Setting {
         key: "max_calls",
-        help: "Concurrent calls per POP. Default: no limit.",
+        help: "Concurrent calls per POP, or per site, whose members divide them. Default: no limit.",
         slot: |t| Slot::Number(&mut t.max_calls),
     },
     Setting {

@@ -103,7 +103,7 @@ pub const BENCHES: [(&str, &str); 19] = [
     ),
     (
         "scale",
-        "a simulation of 15 POPs that lose a region under a million calls (about 70 min and 21 GiB; [CALLS [SLOWDOWN]])",
+        "a simulation of 15 sites that lose a region under a million calls (about 70 min and 21 GiB; [CALLS [SLOWDOWN [MEMBERS [RATE_DIVISOR]]]])",
     ),
     (
         "survive",

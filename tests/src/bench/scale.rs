@@ -1,26 +1,39 @@
-//! The simulation of 15 POPs with a million calls, beside what `meshctl capacity` computes.
+//! The simulation of 15 sites with a million calls, beside what `meshctl capacity` computes.
 #![allow(clippy::print_stderr, reason = "progress of a long run")]
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use pop_core::capacity::plan;
 
 use super::Table;
 use super::Target::{AtLeast, AtMost, Informational};
 use super::media::cpu;
-use crate::sim::scale::Scenario;
+use crate::sim::scale::{MEMBERS_MAX, Scenario};
+
+/// `CALLS [SLOWDOWN [MEMBERS [DIVISOR]]]`. The carriers accept the plan's rate of INVITEs over the divisor.
+fn read(arguments: &[String]) -> Result<(Scenario, bool)> {
+    let number = |place: usize, default: u32, what: &str| {
+        let number = arguments.get(place).map_or(Some(default), |word| word.parse().ok());
+        number.filter(|number| *number > 0).with_context(|| format!("write {what}, from 1"))
+    };
+    let calls = number(0, 1_000_000, "a number of calls")?;
+    let slowdown = number(1, 1, "how many times slower the POPs are")?;
+    let members = number(2, 4, "the members of a site")? as usize;
+    let divisor = number(3, 1, "how many times lower the carriers' rate is")?;
+    ensure!(members <= MEMBERS_MAX, "a site has at most {MEMBERS_MAX} members here");
+    let (mut scenario, _) = Scenario::planned(calls, Duration::from_secs(180), members);
+    scenario.costs.setup_us_per_leg *= f64::from(slowdown);
+    scenario.costs.takeover_us_per_leg *= f64::from(slowdown);
+    scenario.takeover_rate = scenario.takeover_rate.div_ceil(slowdown);
+    scenario.carrier_rate = scenario.carrier_rate.div_ceil(divisor);
+    Ok((scenario, divisor == 1))
+}
 
 pub(super) fn run(arguments: &[String]) -> Result<Table> {
-    let calls = arguments.first().map_or(Ok(1_000_000), |calls| calls.parse());
-    let calls: u32 = calls.context("write a number of calls")?;
-    let (mut scenario, _) = Scenario::planned(calls, Duration::from_secs(180));
-    if let Some(slowdown) = arguments.get(1) {
-        let slowdown: f64 = slowdown.parse().context("write how many times slower the POPs are")?;
-        scenario.costs.setup_us_per_leg *= slowdown;
-        scenario.costs.takeover_us_per_leg *= slowdown;
-        scenario.takeover_rate = (f64::from(scenario.takeover_rate) / slowdown).ceil() as u32;
-    }
+    let (scenario, is_planned) = read(arguments)?;
+    let calls = scenario.demand.calls;
+    let goal = |target| if is_planned { target } else { Informational };
     let plan = plan(&scenario.demand, &scenario.costs)?;
     eprintln!("{scenario:?}\n{plan:?}");
     let mut peak_kib = 0_f64;
@@ -32,16 +45,24 @@ pub(super) fn run(arguments: &[String]) -> Result<Table> {
     eprintln!("{report}");
     let mut table = Table::new("scale");
     let [before, after] = report.answered_percent();
-    table.record("concurrent calls", report.peak_calls as f64, AtLeast(calls.into()), "");
-    table.record("answered before the loss", before, AtLeast(98.0), "%");
-    table.record("… after it", after, Informational, "%");
     table.record(
-        "affected calls saved",
-        100.0 * report.saved as f64 / report.affected as f64,
+        "INVITEs that each carrier accepts",
+        scenario.carrier_rate.into(),
         Informational,
+        "/s",
+    );
+    table.record("concurrent calls", report.peak_calls as f64, goal(AtLeast(calls.into())), "");
+    table.record("answered before the loss", before, goal(AtLeast(98.0)), "%");
+    table.record("… after it", after, goal(AtLeast(98.0)), "%");
+    let saved = 100.0 * report.saved as f64 / report.affected as f64;
+    table.record("affected calls saved", saved, Informational, "%");
+    table.record(
+        "… of those that outlast their gap",
+        report.saved_percent(),
+        goal(AtLeast(99.0)),
         "%",
     );
-    table.record("audio gap, p99", report.gap(0.99).as_secs_f64(), Informational, "s");
+    table.record("audio gap, p99", report.gap(0.99).as_secs_f64(), goal(AtMost(15.0)), "s");
     table.record(
         "answered calls without one CDR",
         (report.unbilled + report.billed_twice) as f64,
@@ -61,7 +82,7 @@ pub(super) fn run(arguments: &[String]) -> Result<Table> {
         table.record(
             &format!("{name}: {computed:.2} computed, {simulated:.2} simulated"),
             error,
-            AtMost(if is_cpu_bound { 30.0 } else { 10.0 }),
+            goal(AtMost(if is_cpu_bound { 30.0 } else { 10.0 })),
             "%",
         );
     }

@@ -2,7 +2,7 @@
 //!
 //! It retransmits as SIP wants it, for that is what turns overload into collapse. These calls send no RTP.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
@@ -50,6 +50,8 @@ pub(super) struct Outcome {
     pub(super) setups_ms: Vec<f64>,
     /// Call-IDs of the legs for which another POP has completed a re-INVITE.
     pub(super) moved: BTreeSet<String>,
+    /// The INVITEs that the callee got from each POP.
+    pub(super) invites: BTreeMap<IpAddr, u32>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -72,7 +74,8 @@ struct Call {
 pub(super) struct Traffic {
     socket: UdpSocket,
     own: SocketAddr,
-    pop: SocketAddr,
+    /// They get the calls in turn.
+    pops: Vec<SocketAddr>,
     /// A label that keeps the calls of two runs apart.
     name: &'static str,
     sdp: String,
@@ -92,7 +95,10 @@ pub(super) fn offer(
     load: Load,
     length: Duration,
 ) -> Result<Outcome> {
-    let mut traffic = Traffic::new(name, carrier, pop, HOLD)?;
+    offer_by(Traffic::new(name, carrier, pop, HOLD)?, load, length)
+}
+
+pub(super) fn offer_by(mut traffic: Traffic, load: Load, length: Duration) -> Result<Outcome> {
     let began = Instant::now();
     while began.elapsed() < length + IN_TIME + HOLD {
         if began.elapsed() < length {
@@ -121,7 +127,22 @@ impl Traffic {
         let sdp =
             format!("Content-Type: application/sdp\r\nContent-Length: {}\r\n\r\n{sdp}", sdp.len());
         let (calls, timers, outcome) = Default::default();
-        Ok(Self { socket, own, pop, name, sdp, hold, calls, timers, pending: 0, outcome })
+        Ok(Self {
+            socket,
+            own,
+            pops: vec![pop],
+            name,
+            sdp,
+            hold,
+            calls,
+            timers,
+            pending: 0,
+            outcome,
+        })
+    }
+
+    pub(super) fn spread_over(self, pops: Vec<SocketAddr>) -> Self {
+        Self { pops, ..self }
     }
 
     pub(super) fn call(&mut self) -> Result<()> {
@@ -199,7 +220,8 @@ impl Traffic {
              From: <sip:+49305550100@{own}>;tag=1\r\nTo: {to}\r\nCall-ID: {name}{number}\r\n\
              CSeq: {cseq} {method}\r\nContact: <sip:{own}>\r\nMax-Forwards: 70\r\n{end}"
         );
-        Ok(self.socket.send_to(text.as_bytes(), self.pop).map(drop)?)
+        let pop = self.pops.get(number % self.pops.len()).context("no POP")?;
+        Ok(self.socket.send_to(text.as_bytes(), pop).map(drop)?)
     }
 
     fn receive(&mut self, text: &str, from: SocketAddr) -> Result<()> {
@@ -244,11 +266,13 @@ impl Traffic {
 
     fn answer(&mut self, request: &str, from: SocketAddr) -> Result<()> {
         if request.starts_with("ACK") {
-            if from.ip() != self.pop.ip() {
+            if self.pops.iter().all(|pop| pop.ip() != from.ip()) {
                 self.outcome.moved.insert(header(request, "Call-ID")?.to_owned());
             }
             return Ok(());
         }
+        *self.outcome.invites.entry(from.ip()).or_default() +=
+            u32::from(request.starts_with("INVITE"));
         let mut text = format!("SIP/2.0 200 OK\r\nContact: <sip:{}>", self.own);
         for name in ["Via", "From", "Call-ID", "CSeq", "To"] {
             text += &format!("\r\n{name}: {}", header(request, name)?);

@@ -79,6 +79,21 @@ fn a_killed_pop_costs_no_call() {
     });
 }
 
+#[test]
+fn a_site_that_falls_silent_costs_no_call() {
+    run(async {
+        let mut drill = small("site-loss")?;
+        drill.load.new = None;
+        drill.verdict.new_calls = None;
+        drill.verdict.audio_back = Limits::default();
+        drill.faults[0].at = Duration::from_secs(1);
+        let outcome = drill::perform(drill, &Settings::once()?, &mut Screen::stdout()).await?;
+        assert_holds(&outcome);
+        assert!(outcome.runs[0].calls.iter().all(|call| call.touched && call.moves > 0));
+        Ok(())
+    });
+}
+
 /// No timeout could bring the audio back so soon.
 #[test]
 fn a_killed_pop_worker_is_reported_by_its_supervisor() {

@@ -54,6 +54,7 @@ mod rooms;
 mod shutdown;
 mod sick;
 mod signaling;
+mod sites;
 mod srtp;
 mod tls;
 mod trunk_test;

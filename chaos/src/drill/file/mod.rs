@@ -59,6 +59,8 @@ pub struct Drill {
 pub struct Regions {
     /// Regions, in order.
     pub regions: Vec<Region>,
+    /// The site of each POP that is a member of one.
+    pub members: BTreeMap<String, String>,
     /// Round trip between POPs.
     pub rtt: Duration,
     /// Upper bound of the extra delay of each packet; zero in drill files.

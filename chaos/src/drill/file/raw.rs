@@ -57,6 +57,8 @@ struct RawRegion {
     control: Option<u8>,
     #[serde(default)]
     apps: Vec<String>,
+    #[serde(default)]
+    sites: BTreeMap<String, Vec<String>>,
 }
 
 #[derive(Deserialize)]
@@ -201,10 +203,22 @@ impl RawMesh {
     pub(crate) fn checked(self) -> Result<Regions> {
         let mut pops = BTreeSet::new();
         let mut regions = Vec::new();
+        let mut members = BTreeMap::new();
         for raw in self.region {
             ensure!(!raw.pops.is_empty(), "region {}: pops: name at least one", raw.name);
             for pop in &raw.pops {
                 ensure!(pops.insert(pop.clone()), "region {}: POP {pop} is listed twice", raw.name);
+            }
+            for (site, pop) in
+                raw.sites.iter().flat_map(|(site, all)| all.iter().map(move |it| (site, it)))
+            {
+                ensure!(
+                    raw.pops.contains(pop),
+                    "region {}: site {site}: add {pop} to pops",
+                    raw.name
+                );
+                let is_new = members.insert(pop.clone(), site.clone()).is_none();
+                ensure!(is_new, "region {}: POP {pop} is in two sites", raw.name);
             }
             let control = raw.control.unwrap_or(1);
             regions.push(Region { name: raw.name, pops: raw.pops, control, apps: raw.apps });
@@ -228,6 +242,7 @@ impl RawMesh {
         ensure!((1..=4).contains(&upstreams), "upstreams = {upstreams}: must be 1 to 4");
         Ok(Regions {
             regions,
+            members,
             rtt: duration(&self.rtt).context("rtt")?,
             jitter: Duration::ZERO,
             loss: self.loss.map_or(Ok(0.0), |loss| percent(&loss)).context("loss")? / 100.0,

@@ -127,6 +127,9 @@ fn check_pop(pop: &Pop, principal: &str) -> Check {
         return Err(format!("{principal} may not register as pop/{}", pop.pop_id));
     }
     label("region", &pop.region)?;
+    if !pop.site.is_empty() {
+        label("site", &pop.site)?;
+    }
     overlay_addresses(&pop.overlay_address)?;
     if pop.runs_apps && !pop.sip_addresses.is_empty() {
         return Err("sip_addresses must be empty with runs_apps".into());

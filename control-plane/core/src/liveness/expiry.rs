@@ -8,6 +8,7 @@ use proto::raft::{PopEpoch, PopHearing, RecordPops};
 use proto::time::Instant;
 
 use super::early::LEASE_REPORT_FRESH;
+use super::witness::is_storm;
 use super::{FRESH, Liveness, TrackedPop};
 
 /// One command records at most this many POPs.
@@ -16,7 +17,7 @@ const CHANGES_MAX: usize = 1_000;
 const REPROPOSE_AFTER: Duration = Duration::from_secs(2);
 /// Expiries within this time may be one storm.
 const STORM_WINDOW: Duration = Duration::from_secs(5);
-/// A storm takes more than one POP and more than this share of the living, in percent.
+/// A storm takes more than one site and more than this share of the living, in percent.
 pub(super) const STORM_PERCENT: usize = 30;
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -138,17 +139,13 @@ impl Liveness {
         record
     }
 
-    /// Suspends expiry when many POPs fail at once while some node still receives their heartbeats, which
+    /// Suspends expiry when POPs of many sites fail at once while some node still receives their heartbeats, which
     /// points to a network partition. Returns how many are held.
     fn hold_mass_expiry(&self, silent_pops: &mut BTreeMap<String, SilentPop>) -> usize {
-        let is_pop = |id: &&String| self.pops.get(*id).is_none_or(|tracked| !tracked.runs_apps);
-        let gone: BTreeSet<&String> =
-            self.recent.keys().chain(silent_pops.keys()).filter(is_pop).collect();
-        let lives = |(id, tracked): &(&String, &TrackedPop)| {
-            tracked.expired == Some(false) || gone.contains(id)
-        };
-        let all = self.pops.iter().filter(lives).filter(|(_, tracked)| !tracked.runs_apps).count();
-        if gone.len() <= 1 || gone.len() * 100 <= all * STORM_PERCENT {
+        let gone: BTreeSet<&String> = self.recent.keys().chain(silent_pops.keys()).collect();
+        let pops = self.pops.iter().filter(|(_, tracked)| !tracked.runs_apps);
+        let pops = pops.map(|(id, tracked)| (tracked, gone.contains(id)));
+        if !is_storm(pops.filter(|(tracked, is_gone)| tracked.expired == Some(false) || *is_gone)) {
             return 0;
         }
         let before = silent_pops.len();

@@ -34,6 +34,7 @@ pub use early::PAUSE_MAX;
 pub use expiry::ExpiryDecision;
 use proto::control::Pop;
 use proto::raft::{PopEpoch, PopHearing, PopSighting};
+use proto::site::SiteKey;
 use proto::time::{HEARTBEAT_LEASE, Instant};
 
 /// The default heartbeat timeout: four heartbeat intervals.
@@ -75,6 +76,8 @@ struct TrackedPop {
     fenced: bool,
     /// An application node only expires: it has nothing that others would take over.
     runs_apps: bool,
+    /// The same for the members of one site, and for no other POP.
+    site: String,
     /// The POP was found to be expired or not, and the finding is on its way into the log until then.
     found: Option<(bool, Instant)>,
     /// Until when a decision to fence the POP counts as on its way into the log.
@@ -100,6 +103,7 @@ impl TrackedPop {
             expired: None,
             fenced: false,
             runs_apps: false,
+            site: String::new(),
             found: None,
             fence_pending_until: None,
             broken: None,
@@ -135,6 +139,10 @@ impl TrackedPop {
         self.expired = Some(pop.expired);
         self.fenced = pop.fenced;
         self.runs_apps = pop.runs_apps;
+        self.site = match pop.site_key() {
+            SiteKey::Named { region, name } => format!("{region}/{name}"),
+            SiteKey::Single(id) => id.to_owned(),
+        };
         self.health.name(pop, now);
     }
 

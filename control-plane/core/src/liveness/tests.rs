@@ -4,8 +4,17 @@ use super::*;
 
 const VOTERS: [u64; 3] = [1, 2, 3];
 
+/// `fra-2` is a member of the site `fra`.
 fn named(pop: &str, epoch: u64, expired: bool) -> Pop {
-    Pop { pop_id: pop.into(), epoch, expired, runs_apps: pop.starts_with("app"), ..Pop::default() }
+    let site = pop.split_once('-').map(|(site, _)| site.to_owned()).unwrap_or_default();
+    Pop {
+        pop_id: pop.into(),
+        site,
+        epoch,
+        expired,
+        runs_apps: pop.starts_with("app"),
+        ..Pop::default()
+    }
 }
 
 /// Three nodes ask each other at every step.
@@ -631,4 +640,33 @@ fn a_resigned_epoch_is_fenced_at_once_by_any_leader_unless_it_is_the_only_pop() 
         nodes.step(1);
         assert_eq!(nodes.fenced.contains("fra1"), is_fenced, "{pops:?}, epoch {epoch}");
     }
+}
+
+const LARGE_SITE: [&str; 4] = ["fra-1", "fra-2", "fra-3", "fra-4"];
+
+fn with_large_site() -> Nodes {
+    let mut nodes = Nodes::new(&[&LARGE_SITE[..], &["iad1", "sin1", "syd1"]].concat());
+    nodes.steps(0, 30);
+    nodes
+}
+
+#[test]
+fn the_members_of_a_site_have_one_vote_together() {
+    for (witnesses, is_fenced) in [(&LARGE_SITE[..], false), (&["iad1", "sin1"], true)] {
+        let mut nodes = with_large_site();
+        nodes.silence(&[0, 1, 2], "syd1");
+        nodes.blame(witnesses, "syd1");
+        assert_eq!(nodes.until_fenced(0, "syd1").is_some(), is_fenced, "{witnesses:?}");
+    }
+}
+
+#[test]
+fn the_loss_of_one_large_site_is_no_storm() {
+    let mut nodes = with_large_site();
+    for member in LARGE_SITE {
+        nodes.silence(&[0, 1], member);
+        nodes.blame(&["iad1", "sin1", "syd1"], member);
+    }
+    nodes.steps(0, 40);
+    assert_eq!((Vec::from_iter(nodes.fenced), nodes.held), (LARGE_SITE.into(), 0));
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use proto::control::sickness::Stage;
 use proto::control::{Checkup, Sickness, Sign};
 use proto::raft::record_pops::Diagnosis;
+use proto::site::has_majority;
 use proto::time::Instant;
 
 use super::{Liveness, TICK_MAX, TrackedPop, UNSEEN_MAX};
@@ -219,7 +220,7 @@ impl Liveness {
         self.pops.iter().map(sign).collect()
     }
 
-    /// Returns the POPs that most of the others, and at least two, report. Reports from a POP that has poor
+    /// Returns the POPs that most sites, and at least two POPs, report. Reports from a POP that has poor
     /// reception itself are ignored.
     fn blamed(&self, named: fn(&Checkup) -> &Vec<String>, now: Instant) -> Vec<&str> {
         let is_witness = |tracked: &TrackedPop| {
@@ -227,17 +228,15 @@ impl Liveness {
                 && tracked.beats(self.ttl, now)
                 && !tracked.complaint().is_some_and(Sign::is_audible)
         };
-        let mut witnesses = 0;
+        let witnesses = Vec::from_iter(self.pops.iter().filter(|(_, it)| is_witness(it)));
         let mut votes = BTreeMap::<&str, usize>::new();
-        for tracked in self.pops.values().filter(|tracked| is_witness(tracked)) {
-            witnesses += 1;
-            for id in named(&tracked.health.checkup) {
-                *votes.entry(id).or_default() += 1;
-            }
+        for id in witnesses.iter().flat_map(|(_, tracked)| named(&tracked.health.checkup)) {
+            *votes.entry(id).or_default() += 1;
         }
         votes.retain(|id, votes| {
-            *votes >= 2
-                && *votes * 2 > witnesses - usize::from(self.pops.get(*id).is_some_and(is_witness))
+            let blames = |it: &TrackedPop| named(&it.health.checkup).iter().any(|it| it == id);
+            let others = witnesses.iter().filter(|(witness, _)| witness != id);
+            *votes >= 2 && has_majority(others.map(|(_, it)| (&it.site, blames(it))))
         });
         votes.into_keys().collect()
     }

@@ -2,8 +2,11 @@
 //!
 //! The reports come with the heartbeats to every control node, so a leader has them first-hand and a new
 //! leader has them already. Control nodes exchange only what they observe themselves. A leader without
-//! witnesses fences nobody.
+//! witnesses fences nobody. Majorities count sites, because the members of one share its network.
 
+use std::collections::BTreeMap;
+
+use proto::site::has_majority;
 use proto::time::Instant;
 
 use super::expiry::STORM_PERCENT;
@@ -13,20 +16,35 @@ use super::{Liveness, TrackedPop, UNSEEN_MAX};
 pub(super) struct Witnesses<'a>(Vec<(&'a str, &'a TrackedPop)>);
 
 impl Witnesses<'_> {
-    /// Returns whether a majority of the other POPs report that no path reaches it.
+    /// Returns whether most sites report that no path reaches it.
     pub(super) fn miss(&self, pop_id: &str) -> bool {
         self.agree(pop_id, |witness| witness.unseen.contains(pop_id))
     }
 
-    /// Returns whether a majority of the other POPs make this report.
+    /// Returns whether most sites make this report. The other members speak for the POP's own site.
     pub(super) fn agree(&self, pop_id: &str, reports: impl Fn(&TrackedPop) -> bool) -> bool {
-        self.of(pop_id).filter(|witness| reports(witness)).count() * 2 > self.of(pop_id).count()
+        has_majority(self.of(pop_id).map(|witness| (&witness.site, reports(witness))))
     }
 
     /// Returns all but the POP itself.
     pub(super) fn of(&self, pop_id: &str) -> impl Iterator<Item = &TrackedPop> {
         self.0.iter().filter(move |(id, _)| *id != pop_id).map(|(_, witness)| *witness)
     }
+}
+
+/// Returns whether too many of the living POPs are gone at once. A site counts once, and is gone with half its members.
+/// Two sites are too few for a share, so there the POPs count.
+pub(super) fn is_storm<'a>(living: impl Iterator<Item = (&'a TrackedPop, bool)>) -> bool {
+    let mut sites = BTreeMap::<&str, (usize, usize)>::new();
+    for (tracked, is_gone) in living {
+        let (gone, all) = sites.entry(&tracked.site).or_default();
+        (*gone, *all) = (*gone + usize::from(is_gone), *all + 1);
+    }
+    let (gone, all) = match sites.len() {
+        ..3 => sites.values().fold((0, 0), |sum, site| (sum.0 + site.0, sum.1 + site.1)),
+        count => (sites.values().filter(|(gone, all)| gone * 2 >= *all).count(), count),
+    };
+    gone > 1 && gone * 100 > all * STORM_PERCENT
 }
 
 impl Liveness {
@@ -51,11 +69,10 @@ impl Liveness {
         let living = self.pops.iter().filter(|(_, tracked)| lives(tracked));
         let living: Vec<(&str, &TrackedPop)> =
             living.map(|(id, tracked)| (id.as_str(), tracked)).collect();
-        // A POP that cannot reach many POPs whose heartbeats arrive here is itself cut off.
+        // A POP that cannot reach many sites whose heartbeats arrive here is itself cut off.
         let sees = |tracked: &TrackedPop| {
-            let heard = |id: &&String| self.pops.get(*id).is_some_and(lives);
-            let missed = tracked.unseen.iter().filter(heard).count();
-            missed <= 1 || missed * 100 <= living.len() * STORM_PERCENT
+            let missed = living.iter().map(|(id, other)| (*other, tracked.unseen.contains(*id)));
+            tracked.unseen.len() <= 1 || !is_storm(missed)
         };
         let seeing = living.iter().filter(|(_, tracked)| sees(tracked));
         Witnesses(seeing.copied().collect())

@@ -47,7 +47,7 @@ impl<S: Store> State<S> {
         Ok(outcome::Kind::Pop(pop))
     }
 
-    /// Changes only the location and the `web_url` of a registered epoch. A location without a city is removed.
+    /// Changes only the location, `web_url` and `site` of a registered epoch. A location without a city is removed.
     fn locate_pop(&mut self, pop: &Pop, step: &mut Step) -> Answer {
         let known = self.tables.get::<Pop>(&pop.pop_id).filter(|known| known.epoch == pop.epoch);
         let Some(known) = known else {
@@ -55,7 +55,7 @@ impl<S: Store> State<S> {
             return refuse(Reason::Fenced, message);
         };
         let location = pop.location.clone().filter(|location| !location.city.is_empty());
-        let pop = Pop { location, web_url: pop.web_url.clone(), ..known };
+        let pop = Pop { location, web_url: pop.web_url.clone(), site: pop.site.clone(), ..known };
         self.tables.put(&pop);
         step.put(Resource { kind: Some(watched(pop.clone())) });
         Ok(outcome::Kind::Pop(pop))

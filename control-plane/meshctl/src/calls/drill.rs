@@ -30,8 +30,10 @@ pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Res
         }
         // The control nodes are unaffected.
         Preview::PopLoss { pop } => {
-            let known = pops.iter().any(|(id, _)| *id == pop);
-            (format!("POP {pop}"), known.then_some(pop).into_iter().collect(), None, None, None)
+            let named = crate::sites::expand(std::slice::from_ref(&pop), mesh).await?;
+            let live = named.into_iter().filter(|name| pops.iter().any(|(id, _)| id == name));
+            let site = pop.strip_prefix(proto::site::PREFIX).map(|site| format!("site {site}"));
+            (site.unwrap_or_else(|| format!("POP {pop}")), live.collect(), None, None, None)
         }
     };
     if lost.is_empty() {

@@ -70,9 +70,9 @@ pub(crate) enum Preview {
         /// Region name
         region: String,
     },
-    /// Preview the loss of one POP
+    /// Preview the loss of one POP or site
     PopLoss {
-        /// POP name
+        /// POP name, or site:NAME
         pop: String,
     },
 }

@@ -67,7 +67,7 @@ pub(crate) async fn run(args: Connect, mesh: &Mesh, printer: &Printer) -> Result
     let read = |text: &String| typed::number(text, format).map_err(|why| anyhow!("--number {why}"));
     let numbers = args.number.iter().map(read).collect::<Result<Vec<_>>>()?;
     let new_numbers = find_new(&numbers, &centre, &script).await?;
-    let pops = script::texts(&browsers, "/pops");
+    let pops = with_members(script::texts(&browsers, "/pops"), mesh).await?;
     let country = numbers.iter().find_map(country_of).unwrap_or_else(|| format.country.to_owned());
 
     let trunk = args.trunk.store(&pops, numbers.first(), &country, &script).await?;
@@ -169,6 +169,20 @@ async fn allocate(
         "{number} takes no calls until its country's requirements are met: see `meshctl compliance`"
     );
     Ok(())
+}
+
+/// Adds the further members on the hosts of these POPs, which serve no browsers.
+async fn with_members(mut pops: Vec<String>, mesh: &Mesh) -> Result<Vec<String>> {
+    let all = crate::sites::fetch_pops(mesh).await.context("the POPs cannot be listed")?;
+    for pop in all.iter().filter(|pop| !pop.fenced) {
+        let first = crate::hosts::first_member(pop, all.iter());
+        if first.is_some_and(|(first, _)| pops.contains(&first.pop_id))
+            && !pops.contains(&pop.pop_id)
+        {
+            pops.push(pop.pop_id.clone());
+        }
+    }
+    Ok(pops)
 }
 
 async fn sip_addresses(pops: &[String], mesh: &Mesh) -> Result<Vec<String>> {

@@ -143,6 +143,9 @@ pub(crate) struct PopStatus {
     pub(crate) sickness: Option<String>,
     pub(super) signs: String,
     pub(super) web_url: String,
+    pub(super) region: String,
+    /// Empty if it is a site of its own.
+    pub(super) site: String,
     /// As of its last heartbeat.
     pub(crate) calls: u32,
     pub(super) clock: Option<Offset>,
@@ -328,6 +331,8 @@ fn site(entry: Entry) -> PopStatus {
         name: pop.pop_id,
         version: pop.version,
         web_url: pop.web_url,
+        region: pop.region,
+        site: pop.site,
         ..PopStatus::default()
     }
 }

@@ -54,6 +54,27 @@ pub(crate) fn update(text: &str, keys: &[Key], earlier: &[Vec<Key>]) -> Result<U
     Ok(Update { text, changes, conflicts })
 }
 
+/// Returns the first POP's file without what only one POP can have, so that a further member signs, screens and
+/// exports calls as that does.
+pub(crate) fn for_member(first: &str, id: &str) -> Result<String> {
+    let mut document: DocumentMut = first.parse()?;
+    document.retain(|table, _| !["apps", "phones", "inherit", "bgp"].contains(&table));
+    let own = [
+        ("pop", ["heir", "web_url"]),
+        ("sip", ["certificate", "listen"]),
+        ("limits", ["max_calls", "max_cost"]),
+    ];
+    for (table, names) in own {
+        let Some(table) = document.get_mut(table).and_then(Item::as_table_like_mut) else {
+            continue;
+        };
+        names.into_iter().for_each(|name| drop(table.remove(name)));
+    }
+    let (table, name) = locate(&mut document, "pop.id").context("[pop] is no table")?;
+    set(table, name, Some(id.into()))?;
+    Ok(document.to_string())
+}
+
 /// Returns the table of a key, which is created if necessary, and the key's name in it.
 fn locate<'a>(
     document: &'a mut DocumentMut,
@@ -119,6 +140,14 @@ fn describe(path: &str, value: Option<&Value>) -> String {
 mod tests {
     use super::super::{Certificate, Host, Port, Role};
     use super::*;
+
+    #[test]
+    fn a_member_starts_with_the_options_of_the_first_pop() {
+        let first =
+            "[pop]\nid = 'a'\nheir = 'b'\nresidency = true\n[apps]\n[[outbox]]\nurl = 'u'\n";
+        let expected = "[pop]\nid = \"a-2\"\nresidency = true\n[[outbox]]\nurl = 'u'\n";
+        assert_eq!(for_member(first, "a-2").unwrap(), expected);
+    }
 
     fn written(host: &Host, role: Role) -> String {
         let first = "[node]\nid = 1\n[[members]]\nid = 2\n[[members]]\nid = 1\n";

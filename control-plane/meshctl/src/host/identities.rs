@@ -17,11 +17,11 @@ use super::{Host, Layout, OPERATOR, Role, Settings};
 impl Host {
     /// The identity of a service, or else of meshctl. The signer and the proxy have none.
     pub(crate) fn identity(&self, role: Option<Role>) -> Result<Option<Identity>> {
-        let Settings { mesh, region, id, node_id, tenant, .. } = &self.settings;
+        let Settings { mesh, region, node_id, tenant, .. } = &self.settings;
         let (kind, name) = match role {
             None => (Kind::Operator, OPERATOR.to_owned()),
             Some(Role::Control) => (Kind::Control, node_id.to_string()),
-            Some(Role::Pop) => (Kind::Pop, id.clone()),
+            Some(role @ (Role::Pop | Role::Member(_))) => (Kind::Pop, self.settings.pop_id(role)),
             Some(Role::Gateway) => (Kind::Service, "console".to_owned()),
             Some(Role::Desk) => (Kind::Service, format!("desk-{tenant}")),
             Some(Role::Signer | Role::Proxy) => return Ok(None),
@@ -34,7 +34,7 @@ impl Host {
         let Some(role) = role else { return self.layout.root().join("operator.pem") };
         self.layout.home(role).join(match role {
             Role::Control => format!("control-{}.pem", self.settings.node_id),
-            Role::Pop => format!("{}.pem", self.settings.id),
+            Role::Pop | Role::Member(_) => format!("{}.pem", self.settings.pop_id(role)),
             Role::Gateway => "console.pem".to_owned(),
             Role::Signer | Role::Proxy | Role::Desk => "control.pem".to_owned(),
         })
@@ -78,8 +78,12 @@ impl Host {
             let pem = pki::issue_text(&layout.home(Role::Signer), &identity, days);
             let pem = pem.ok().with_context(|| {
                 let file = files.cert.display();
+                let flags = self.settings.members.map(|count| format!(" --members {count}"));
                 format!(
-                    "{file} is missing or has expired, and this host has no CA key: join it again"
+                    "{file} is missing or has expired, and this host has no CA key: join it again, \
+                     with `meshctl hosts add {}{}`",
+                    self.settings.id,
+                    flags.unwrap_or_default()
                 )
             })?;
             self.install_identity(

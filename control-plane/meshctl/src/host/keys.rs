@@ -1,6 +1,6 @@
 //! The keys of each configuration file that follow from the settings. Nothing here reads the machine.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use toml::Value;
@@ -46,7 +46,10 @@ impl Host {
             ],
             Some(Role::Signer) => Vec::new(),
             Some(Role::Control) => self.control_keys(),
-            Some(Role::Pop) => self.pop_keys(),
+            Some(Role::Pop) => {
+                [self.carrier_keys(Role::Pop), self.app_keys()].into_iter().flatten().collect()
+            }
+            Some(member @ Role::Member(_)) => self.carrier_keys(member),
             Some(Role::Gateway) => self.gateway_keys(),
             Some(Role::Proxy) => self.proxy_keys(),
             Some(Role::Desk) => self.desk_keys(),
@@ -84,12 +87,13 @@ impl Host {
 
     fn node_keys(&self, role: Role, data_dir: &'static str, admin: Port) -> [Key; 5] {
         let pem = self.identity_file(Some(role));
+        let address = self.listen_as(role, admin);
         [
             Key::file(data_dir, &self.layout.home(role).join("data")),
             Key::file("tls.ca", &self.layout.ca(Some(role))),
             Key::file("tls.cert", &pem),
             Key::file("tls.key", &pem),
-            self.listen_key("admin.listen", admin),
+            Key::new("admin.listen", address.to_string()).with_address(address.ip()),
         ]
     }
 
@@ -114,44 +118,58 @@ impl Host {
         keys
     }
 
-    fn pop_keys(&self) -> Vec<Key> {
+    /// The keys that every POP has.
+    fn carrier_keys(&self, role: Role) -> Vec<Key> {
         let at = self.settings.addresses();
         let public = |path| {
             let ip = at.advertised();
             Key::new(path, ip.to_string()).with_address(ip).when(at.public.is_some())
         };
-        let behind_nat = |path, port| {
-            self.advertise_key(path, port).when(self.advertised(port) != self.listen(port))
+        let [sip, overlay, admin] = match role {
+            Role::Pop => [Port::Sip, Port::Overlay, Port::PopAdmin],
+            _ => [Port::MemberSip, Port::MemberOverlay, Port::MemberAdmin],
         };
-        let sip = self.listen(Port::Sip);
-        let media = self.port(Port::Media);
+        let advertised = self.advertised(overlay).ip();
+        let [sip, overlay] = [sip, overlay].map(|port| self.listen_as(role, port));
+        let (first, last) = self.media_ports(role).into_inner();
         let is_system = self.layout.is_system();
-        let url = self.origin(self.settings.own_name());
+        let site = self.settings.site();
         let mut keys = vec![
-            Key::new("pop.web_url", url.clone()),
+            Key::new("pop.site", site.unwrap_or_default()).when(site.is_some()),
             Key::new("sip.listen", vec![format!("udp:{sip}"), format!("tcp:{sip}")])
                 .with_address(at.local),
             public("sip.advertise"),
             Key::new("media.address", at.local.to_string()).with_address(at.local),
             public("media.advertise"),
-            Key::new("media.ports", format!("{media}-{}", self.last_media_port())).when(is_system),
-            Key::new("media.shared_port", i64::from(media)).when(!is_system),
-            self.listen_key("overlay.listen", Port::Overlay),
-            behind_nat("overlay.advertise", Port::Overlay),
+            Key::new("media.ports", format!("{first}-{last}")).when(is_system),
+            Key::new("media.shared_port", i64::from(first)).when(!is_system),
+            Key::new("overlay.listen", overlay.to_string()).with_address(overlay.ip()),
+            Key::new("overlay.advertise", SocketAddr::new(advertised, overlay.port()).to_string())
+                .with_address(advertised)
+                .when(advertised != overlay.ip()),
             self.endpoints_key("control.endpoints"),
+        ];
+        keys.extend(self.node_keys(role, "pop.data_dir", admin));
+        keys
+    }
+
+    /// The keys with which the first POP serves browsers and runs apps.
+    fn app_keys(&self) -> Vec<Key> {
+        let is_behind_nat = self.advertised(Port::AppsOverlay) != self.listen(Port::AppsOverlay);
+        let url = self.origin(self.settings.own_name());
+        vec![
+            Key::new("pop.web_url", url.clone()),
             // The operator may add listeners for desk phones, on the host's address.
             Key::new("phones.listen", vec![format!("ws:{}", self.listen(Port::Websocket))])
-                .with_address(at.local),
+                .with_address(self.settings.addresses().local),
             Key::new("phones.behind_proxy", true),
             self.listen_key("apps.listen", Port::AppsOverlay),
-            behind_nat("apps.advertise", Port::AppsOverlay),
+            self.advertise_key("apps.advertise", Port::AppsOverlay).when(is_behind_nat),
             self.listen_key("apps.admin", Port::AppsAdmin),
             self.listen_key("apps.centre", Port::Centre),
             self.listen_key("apps.api", Port::Api),
             Key::new("apps.api_url", url),
-        ];
-        keys.extend(self.node_keys(Role::Pop, "pop.data_dir", Port::PopAdmin));
-        keys
+        ]
     }
 
     fn client_keys(&self, role: Role) -> [Key; 3] {

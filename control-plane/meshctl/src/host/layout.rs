@@ -62,13 +62,17 @@ impl Layout {
     pub(crate) fn home(&self, role: Role) -> PathBuf {
         match (&self.dir, role.node()) {
             (Some(dir), _) => dir.join(role.name()),
+            _ if matches!(role, Role::Member(_)) => Path::new(STATE_DIR).join(role.name()),
             (None, Some(node)) => node.home(),
             (None, None) => Path::new("/var/lib").join(role.user()),
         }
     }
 
     pub(crate) fn config(&self, role: Role) -> PathBuf {
-        let stem = role.node().map_or(role.name(), |node| node.program());
+        let stem = match role {
+            Role::Member(_) => role.unit().replace('@', "-"),
+            _ => role.node().map_or_else(|| role.name(), |node| node.program().to_owned()),
+        };
         let is_in_etc = self.is_system() && role != Role::Desk;
         let dir = if is_in_etc { CONFIG_DIR.into() } else { self.home(role) };
         dir.join(format!("{stem}.toml"))
@@ -84,6 +88,7 @@ impl Layout {
     }
 
     pub(crate) fn environment_file(&self, role: Role) -> PathBuf {
+        let role = if matches!(role, Role::Member(_)) { Role::Pop } else { role };
         self.root().join(format!("{}.env", role.unit().trim_start_matches("voxmesh-")))
     }
 

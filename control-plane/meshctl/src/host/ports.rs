@@ -1,6 +1,7 @@
 //! The ports of a host, and the URLs that lead to them.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::ops::RangeInclusive;
 
 use clap::ValueEnum;
 use mesh_identity::first::{API_PORT, JOIN_PORT};
@@ -12,6 +13,8 @@ const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// The port of the workspace where 443 is another proxy's, or needs privileges.
 const UNPRIVILEGED_WEB_PORT: u16 = 8000;
 const MEDIA_PORTS: u16 = 10_000;
+/// Enough for the default of `max_calls`.
+const MEMBER_MEDIA_PORTS: u16 = 4_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -33,6 +36,9 @@ pub(crate) enum Port {
     PopAdmin,
     AppsAdmin,
     ProxyAdmin,
+    MemberSip,
+    MemberOverlay,
+    MemberAdmin,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,8 +80,15 @@ impl Port {
             Self::PopAdmin => (9091, Role::Pop, &[Tcp]),
             Self::AppsAdmin => (9191, Role::Pop, &[Tcp]),
             Self::ProxyAdmin => (9092, Role::Proxy, &[Tcp]),
+            Self::MemberSip => (5102, Role::Member(2), &[Udp, Tcp]),
+            Self::MemberOverlay => (4602, Role::Member(2), &[Udp]),
+            Self::MemberAdmin => (9502, Role::Member(2), &[Tcp]),
         }
     }
+}
+
+fn offset(role: Role) -> u16 {
+    if let Role::Member(number) = role { number.saturating_sub(2).into() } else { 0 }
 }
 
 impl Host {
@@ -90,18 +103,40 @@ impl Host {
         self.settings.ports.get(&port).copied().unwrap_or(default)
     }
 
-    /// The last port of the range, or of the one pair that all calls share.
-    pub(crate) fn last_media_port(&self) -> u16 {
-        let count = if self.layout.is_system() { MEDIA_PORTS } else { 2 };
-        self.port(Port::Media).saturating_add(count - 1)
+    /// A POP's range, or the one pair that all its calls share. Those of further members follow the first.
+    pub(crate) fn media_ports(&self, role: Role) -> RangeInclusive<u16> {
+        let [first, further] =
+            if self.layout.is_system() { [MEDIA_PORTS, MEMBER_MEDIA_PORTS] } else { [2, 2] };
+        let (offset, count) = match role {
+            Role::Member(_) => (first + further * offset(role), further),
+            _ => (0, first),
+        };
+        let start = self.port(Port::Media).saturating_add(offset);
+        start..=start.saturating_add(count - 1)
+    }
+
+    /// The POP with the highest ports.
+    pub(crate) fn last_pop(&self) -> Role {
+        self.settings.further_members().last().unwrap_or(Role::Pop)
+    }
+
+    /// Where this service listens. Each further member has the port after that of the one before it.
+    pub(crate) fn listen_as(&self, role: Role, port: Port) -> SocketAddr {
+        let mut address = self.listen(port);
+        address.set_port(address.port().saturating_add(offset(role)));
+        address
     }
 
     /// Where a service listens.
     pub(crate) fn listen(&self, port: Port) -> SocketAddr {
         let ip = match port {
             Port::Web | Port::Http => self.web_ip(),
-            Port::Sip | Port::Media => self.settings.address,
-            Port::Control | Port::Join | Port::Overlay | Port::AppsOverlay
+            Port::Sip | Port::Media | Port::MemberSip => self.settings.address,
+            Port::Control
+            | Port::Join
+            | Port::Overlay
+            | Port::AppsOverlay
+            | Port::MemberOverlay
                 if self.layout.is_system() =>
             {
                 self.settings.address
@@ -146,11 +181,23 @@ impl Host {
     }
 
     pub(crate) fn listeners(&self) -> impl Iterator<Item = Listener> {
-        Port::value_variants().iter().copied().filter(|port| self.uses(*port)).flat_map(|port| {
-            let (_, role, protocols) = port.row();
-            let address = self.listen(port);
-            protocols.iter().map(move |&protocol| Listener { port, role, protocol, address })
-        })
+        Port::value_variants().iter().copied().filter(|port| self.uses(*port)).flat_map(
+            move |port| {
+                let (_, role, protocols) = port.row();
+                let is_user = move |it: &Role| {
+                    *it == role || matches!((it, role), (Role::Member(_), Role::Member(_)))
+                };
+                self.roles().filter(is_user).flat_map(move |role| {
+                    let address = self.listen_as(role, port);
+                    protocols.iter().map(move |&protocol| Listener {
+                        port,
+                        role,
+                        protocol,
+                        address,
+                    })
+                })
+            },
+        )
     }
 
     /// The origin at which browsers reach this host under a name.

@@ -1,5 +1,6 @@
 //! The services of a host, each with its unit, user and command.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 
 use mesh_host::service::{CONTROL_USER, SIGNER_UNIT, SIGNER_USER, Service, USER};
@@ -9,40 +10,66 @@ use super::{Host, Layout};
 
 /// In the order in which they start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(into = "String", try_from = "String")]
 pub(crate) enum Role {
     Signer,
     Control,
     Pop,
+    /// A further POP of the host's site, numbered from 2. It serves only carriers.
+    Member(u8),
     Gateway,
     Proxy,
     Desk,
 }
 
+impl From<Role> for String {
+    fn from(role: Role) -> Self {
+        role.name()
+    }
+}
+
+impl TryFrom<String> for Role {
+    type Error = String;
+
+    fn try_from(name: String) -> Result<Self, String> {
+        Self::with_members().find(|role| role.name() == name).ok_or_else(|| {
+            format!("{name:?} is no role: use {}", Self::ALL.map(Self::name).join(", "))
+        })
+    }
+}
+
 impl Role {
+    /// Those that `roles` in `host.toml` can name.
     pub(crate) const ALL: [Self; 6] =
         [Self::Signer, Self::Control, Self::Pop, Self::Gateway, Self::Proxy, Self::Desk];
+    /// The media ports of one more would end above 60,000.
+    pub(crate) const MEMBERS_MAX: u8 = 8;
+
+    pub(crate) fn with_members() -> impl Iterator<Item = Self> {
+        let all = Self::ALL.into_iter().chain((2..=Self::MEMBERS_MAX).map(Self::Member));
+        BTreeSet::from_iter(all).into_iter()
+    }
 
     /// As in `host.toml`, and the name of its directory below `--dir`.
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
+    pub(crate) fn name(self) -> String {
+        let name = match self {
             Self::Signer => "signer",
             Self::Control => "control",
             Self::Pop => "pop",
+            Self::Member(number) => return format!("pop-{number}"),
             Self::Gateway => "gateway",
             Self::Proxy => "proxy",
             Self::Desk => "desk",
-        }
+        };
+        name.to_owned()
     }
 
-    pub(crate) const fn unit(self) -> &'static str {
+    pub(crate) fn unit(self) -> String {
         match self {
-            Self::Signer => SIGNER_UNIT,
-            Self::Control => Service::Control.program(),
-            Self::Pop => Service::Pop.program(),
-            Self::Gateway => "voxmesh-gateway",
-            Self::Proxy => "voxmesh-proxy",
-            Self::Desk => "voxmesh-desk",
+            Self::Signer => SIGNER_UNIT.to_owned(),
+            Self::Control | Self::Pop => self.program().to_owned(),
+            Self::Member(number) => format!("{}@{number}", self.program()),
+            Self::Gateway | Self::Proxy | Self::Desk => self.user().to_owned(),
         }
     }
 
@@ -50,15 +77,17 @@ impl Role {
         match self {
             Self::Signer => SIGNER_USER,
             Self::Control => CONTROL_USER,
-            Self::Pop => USER,
-            Self::Gateway | Self::Proxy | Self::Desk => self.unit(),
+            Self::Pop | Self::Member(_) => USER,
+            Self::Gateway => "voxmesh-gateway",
+            Self::Proxy => "voxmesh-proxy",
+            Self::Desk => "voxmesh-desk",
         }
     }
 
     pub(crate) const fn program(self) -> &'static str {
         match self {
             Self::Signer | Self::Control => Service::Control.program(),
-            Self::Pop => Service::Pop.program(),
+            Self::Pop | Self::Member(_) => Service::Pop.program(),
             Self::Gateway | Self::Proxy => "meshctl",
             Self::Desk => "desk",
         }
@@ -67,7 +96,7 @@ impl Role {
     pub(crate) const fn node(self) -> Option<Service> {
         match self {
             Self::Control => Some(Service::Control),
-            Self::Pop => Some(Service::Pop),
+            Self::Pop | Self::Member(_) => Some(Service::Pop),
             Self::Signer | Self::Gateway | Self::Proxy | Self::Desk => None,
         }
     }
@@ -77,7 +106,7 @@ impl Role {
     pub(crate) fn arguments(self, layout: &Layout) -> Option<[Vec<OsString>; 2]> {
         let both: [&[&str]; 2] = match self {
             Self::Signer => return None,
-            Self::Control | Self::Pop => [&["--config"], &["check", "--config"]],
+            Self::Control | Self::Pop | Self::Member(_) => [&["--config"], &["check", "--config"]],
             Self::Gateway => [&["serve"], &["serve", "--check"]],
             Self::Proxy => [&["proxy"], &["proxy", "--check"]],
             Self::Desk => [&["serve", "--config"], &["check", "--config"]],
@@ -91,6 +120,7 @@ impl Host {
     pub(crate) fn has(&self, role: Role) -> bool {
         match role {
             Role::Gateway => self.settings.console_name().is_some(),
+            Role::Member(_) => self.settings.further_members().any(|member| member == role),
             role => self.settings.roles.contains(&role),
         }
     }
@@ -101,7 +131,7 @@ impl Host {
     }
 
     pub(crate) fn roles(&self) -> impl Iterator<Item = Role> {
-        Role::ALL.into_iter().filter(|role| self.has(*role))
+        Role::with_members().filter(|role| self.has(*role))
     }
 
     /// The roles that are processes. With one user, a signer could not keep the key from the control node.
@@ -132,5 +162,10 @@ mod tests {
             let has_default = matches!(role, Role::Signer | Role::Desk);
             assert!(has_default || start.ends_with(layout.config(role).to_str().unwrap()));
         }
+        let [first, member] =
+            [Role::Pop, Role::Member(2)].map(|it| layout.config(it).display().to_string());
+        let expected =
+            read("pop-node.service").replace(&first, &member).replace("mesh POP\n", "mesh POP 2\n");
+        assert_eq!(read("pop-node@.service").replace("%i", "2"), expected);
     }
 }

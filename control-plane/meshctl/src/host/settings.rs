@@ -34,6 +34,10 @@ pub(crate) struct Settings {
     /// The id of the POP.
     pub(crate) id: String,
     pub(crate) region: String,
+    /// The site of its POPs, if that is not named after the first.
+    pub(crate) site: Option<String>,
+    /// The number of its POPs, which is 1 by default.
+    pub(crate) members: Option<u8>,
     /// The id of the control node.
     pub(crate) node_id: u64,
     pub(crate) roles: BTreeSet<Role>,
@@ -130,6 +134,8 @@ impl Settings {
             tenant: "main".into(),
             id: "host1".into(),
             region: "home".into(),
+            site: None,
+            members: None,
             node_id: 1,
             roles: Role::ALL.into(),
             endpoints: Vec::new(),
@@ -163,6 +169,22 @@ impl Settings {
 
     pub(crate) fn addresses(&self) -> Addresses {
         Addresses::new(self.address, self.public)
+    }
+
+    pub(crate) fn site(&self) -> Option<&str> {
+        self.site.as_deref().or_else(|| self.further_members().next().map(|_| self.id.as_str()))
+    }
+
+    pub(crate) fn further_members(&self) -> impl Iterator<Item = Role> + use<> {
+        let count = self.members.filter(|_| self.roles.contains(&Role::Pop));
+        (2..=count.unwrap_or(1)).map(Role::Member)
+    }
+
+    pub(crate) fn pop_id(&self, role: Role) -> String {
+        match role {
+            Role::Member(number) => format!("{}-{number}", self.id),
+            _ => self.id.clone(),
+        }
     }
 
     /// The name that leads to this host and no other.

@@ -40,6 +40,8 @@ pub(crate) struct Add {
     /// Address at which the other hosts reach it [default: that of --name]
     #[arg(long, value_name = "IP", value_parser = public_address)]
     public: Option<IpAddr>,
+    #[command(flatten)]
+    site: up::flags::SiteFlags,
     /// Also run desk there, which needs `meshctl up --database` and `--files` first
     #[arg(long)]
     desk: bool,
@@ -89,6 +91,8 @@ pub(crate) async fn run(args: &Add, printer: &Printer) -> Result<()> {
 
     let mut nodes = BTreeSet::new();
     nodes.extend(inventory.find(&new.id).is_none().then_some(Role::Pop));
+    let has_joined = |id| inventory.find(&new.id).is_some_and(|host| host.members.contains(&id));
+    nodes.extend(new.further_members().filter(|role| !has_joined(new.pop_id(*role))));
     nodes.extend((new.roles.contains(&Role::Control) && node.is_none()).then_some(Role::Control));
     new.node_id = match node {
         Some(node) => node.node_id,
@@ -126,6 +130,17 @@ fn load_own() -> Result<Host> {
     Ok(host)
 }
 
+fn check_distinct(id: &str, other: &str) -> Result<()> {
+    let is_member_of = |one: &str, host: &str| {
+        (2..=Role::MEMBERS_MAX).any(|number| one == format!("{host}-{number}"))
+    };
+    ensure!(
+        !is_member_of(id, other) && !is_member_of(other, id),
+        "{id} and {other} would name a host and one of its further members: choose another id"
+    );
+    Ok(())
+}
+
 impl Add {
     /// Returns the settings of a host with only a POP, and its public address.
     fn settings(&self, own: &Host, inventory: &Inventory) -> Result<(Settings, IpAddr)> {
@@ -154,6 +169,7 @@ impl Add {
         };
         for host in &inventory.hosts {
             let Entry { id: other, address, .. } = host;
+            check_distinct(id, other)?;
             let fix =
                 format!("If {other} is gone for good, first run `meshctl hosts remove {other}`");
             match (other == id, *address == public.to_string()) {
@@ -186,9 +202,13 @@ impl Add {
             signers: Vec::new(),
             ports: BTreeMap::new(),
             backup: None,
+            // Without flags, a host that has joined keeps its own.
+            site: None,
+            members: None,
             ..own.settings.clone()
         };
         settings.detected.extend(self.public.is_none().then_some(Detected::Public));
+        self.site.apply(&mut settings);
         up::flags::check(&settings)?;
         Ok((settings, public))
     }
@@ -288,8 +308,10 @@ async fn create_tokens(
     let earlier = script.read("tokens list").await?;
     let mut tokens = BTreeMap::new();
     for role in nodes {
-        let kind = role.name();
-        let name = if *role == Role::Pop { new.id.clone() } else { new.node_id.to_string() };
+        let (kind, name) = match role {
+            Role::Control => ("control", new.node_id.to_string()),
+            _ => ("pop", new.pop_id(*role)),
+        };
         for token in script::list(&earlier, "") {
             if ["/kind", "/name", "/state"].map(|key| script::text(token, key))
                 == [kind, &name, "open"]

@@ -1,11 +1,11 @@
-//! The hosts of a mesh. A host is a POP, with the control node that has the same address.
+//! The hosts of a mesh. A host is a POP, with the control node and the further members that have the same address.
 
 use anyhow::Result;
 use proto::control::cluster_client::ClusterClient;
 use proto::control::{ClusterMember, ListMembersRequest, MemberRole};
 use serde::Serialize;
 
-use super::host_of;
+use super::{first_member, host_of};
 use crate::connect::Mesh;
 use crate::survey;
 
@@ -26,10 +26,13 @@ pub(super) struct Entry {
     pub(super) is_alive: bool,
     pub(super) url: String,
     pub(super) control: Option<ControlNode>,
-    /// Its lease has run out, so that it can be deleted.
+    pub(super) site: Option<String>,
+    /// Its further POPs.
+    pub(super) members: Vec<String>,
+    /// The leases of its POPs have run out, so that it can be deleted.
     #[serde(skip)]
     pub(super) is_expired: bool,
-    /// Those of its POP and of its application node.
+    /// Those of its POPs and of its application node.
     #[serde(skip)]
     pub(super) overlays: Vec<String>,
 }
@@ -55,17 +58,24 @@ impl Inventory {
         let current = members.into_iter().filter(|member| member.role() != MemberRole::Removed);
         let nodes: Vec<ControlNode> = current.map(node).collect();
         let listed = survey::members(mesh).await?;
-        let hosts = listed.pops.into_iter().filter_map(|entry| {
-            let pop = entry.pop?;
+        let all = || listed.pops.iter().flat_map(|entry| &entry.pop);
+        let hosts = listed.pops.iter().filter_map(|entry| {
+            let pop = entry.pop.clone().filter(|pop| first_member(pop, all()).is_none())?;
+            let is_here = |it: &&_| first_member(it, all()).is_some_and(|(first, _)| *first == pop);
+            let members = Vec::from_iter(all().filter(is_here));
             let address = host_of(&pop.overlay_address).to_owned();
             let apps = listed.app_nodes.iter().filter(|node| node.alive).flat_map(|node| &node.pop);
             let apps = apps.filter(|node| node.registrant() == pop.pop_id);
-            let overlays = [&pop].into_iter().chain(apps).map(|it| it.overlay_address.clone());
+            let running = members.iter().copied().filter(|member| !member.expired);
+            let overlays =
+                [&pop].into_iter().chain(apps).chain(running).map(|it| it.overlay_address.clone());
             Some(Entry {
                 control: nodes.iter().find(|node| host_of(&node.address) == address).cloned(),
                 overlays: overlays.collect(),
                 is_alive: entry.alive,
-                is_expired: pop.expired,
+                is_expired: pop.expired && members.iter().all(|member| member.expired),
+                site: Some(pop.site).filter(|site| !site.is_empty()),
+                members: members.iter().map(|member| member.pop_id.clone()).collect(),
                 id: pop.pop_id,
                 region: pop.region,
                 url: pop.web_url,

@@ -116,6 +116,8 @@ fn merge(file: &HostFile, layout: &Layout) -> Result<Settings> {
     settings.roles.retain(is_installed);
     settings.roles.extend(new.roles);
     settings.hook_url = new.hook_url;
+    settings.site = new.site.or(settings.site);
+    settings.members = new.members.or(settings.members);
     if !has(Role::Control) {
         settings.node_id = new.node_id;
     }
@@ -234,9 +236,7 @@ async fn install_keys(run: &mut Run<'_>, file: &HostFile, printer: &Printer) -> 
     let layout = &host.layout;
     let lacks = |role| !host.identity_file(role).exists();
     layout.write(None, &layout.ca(None), &file.ca, 0o644)?;
-    for role in
-        [Role::Control, Role::Pop].into_iter().filter(|it| host.has(*it) && lacks(Some(*it)))
-    {
+    for role in host.roles().filter(|it| it.node().is_some() && lacks(Some(*it))) {
         let id = &host.settings.id;
         let token = file.tokens.get(&role).with_context(|| {
             format!(

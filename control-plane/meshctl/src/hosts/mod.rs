@@ -7,12 +7,13 @@ mod add;
 mod file;
 mod inventory;
 pub(crate) mod join;
-mod objects;
+pub(crate) mod objects;
 pub(crate) mod probe;
 mod remove;
 
 use anyhow::Result;
 use clap::Subcommand;
+use proto::control::Pop;
 use serde_json::json;
 
 pub(crate) use self::add::run as add;
@@ -51,8 +52,9 @@ async fn list(mesh: &Mesh, printer: &Printer) -> Result<()> {
             format!("{} {}", if node.is_voter { "voter" } else { "learner" }, node.node_id)
         });
         let state = if host.is_alive { "up" } else { "lost" };
+        let id = [std::slice::from_ref(&host.id), &host.members].concat().join(" ");
         let cells: [&str; 5] =
-            [&host.id, &host.region, state, &host.address, &control.unwrap_or_default()];
+            [&id, &host.region, state, &host.address, &control.unwrap_or_default()];
         cells.into_iter().chain([host.url.as_str()]).map(or_dash).collect()
     };
     let rows: Vec<Vec<String>> = hosts.iter().map(row).collect();
@@ -62,4 +64,15 @@ async fn list(mesh: &Mesh, printer: &Printer) -> Result<()> {
 /// Returns the host of `HOST:PORT`.
 pub(crate) fn host_of(endpoint: &str) -> &str {
     endpoint.rsplit_once(':').map_or(endpoint, |(host, _)| host).trim_matches(['[', ']'])
+}
+
+/// Returns the first POP of the host on which `meshctl up` runs this further member, and the member's number.
+pub(crate) fn first_member<'a>(
+    pop: &Pop,
+    mut all: impl Iterator<Item = &'a Pop>,
+) -> Option<(&'a Pop, u8)> {
+    let (id, number) = pop.pop_id.rsplit_once('-').filter(|_| !pop.site.is_empty())?;
+    let host = host_of(&pop.overlay_address);
+    let first = all.find(|first| first.pop_id == id && host_of(&first.overlay_address) == host)?;
+    Some((first, number.parse().ok()?))
 }

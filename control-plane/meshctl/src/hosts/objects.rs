@@ -38,7 +38,40 @@ pub(super) async fn extend_trunks(new: &Settings, script: &Script<'_>) -> Result
             script.printer.hint(&format!("added {id} to the trunk {name}"));
         }
     }
+    extend_to_members(new, script).await?;
     Ok(carriers.iter().map(|trunk| script::text(trunk, "/id").to_owned()).collect())
+}
+
+/// Adds a host's further members to the carriers' trunks that have its first POP.
+pub(crate) async fn extend_to_members(host: &Settings, script: &Script<'_>) -> Result<()> {
+    let members = Vec::from_iter(host.further_members().map(|role| host.pop_id(role)));
+    let Some(last) = members.last() else { return Ok(()) };
+    for trunk in script::list(&script.read("trunks list --all").await?, "") {
+        let (name, pops) = (script::text(trunk, "/id"), script::texts(trunk, "/pops"));
+        if script::text(trunk, "/host").is_empty()
+            || !pops.contains(&host.id)
+            || pops.contains(last)
+        {
+            continue;
+        }
+        let new = members.iter().filter(|id| !pops.contains(id));
+        let settings = Vec::from_iter(new.map(|id| format!("pops+={id}"))).join(" ");
+        let command = format!("trunks set {name} {settings}");
+        let condition = if script::text(trunk, "/transport") == "tls" {
+            "each member has a TLS listener and a certificate"
+        } else if trunk["max_calls"].as_u64().is_some_and(|limit| limit > 0) {
+            "the carrier calls all members, because they divide its max_calls"
+        } else {
+            script.read(&command).await?;
+            script.printer.hint(&format!("added the members of {} to the trunk {name}", host.id));
+            continue;
+        };
+        crate::table::note(&format!(
+            "the trunk {name} stays with {}. Once {condition}, run `meshctl {command}`",
+            host.id
+        ));
+    }
+    Ok(())
 }
 
 /// Lets the centre's router run in the new region, as its last choice.

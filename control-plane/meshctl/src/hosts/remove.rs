@@ -1,7 +1,7 @@
 //! `meshctl hosts remove`.
 
 use anyhow::{Result, ensure};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::inventory::{ControlNode, Inventory};
 use crate::connect::Mesh;
@@ -20,18 +20,20 @@ pub(super) async fn run(id: &str, mesh: &Mesh, printer: &Printer) -> Result<()> 
          and try again in a minute"
     );
     let all = script.read("trunks list --all").await?;
+    let members = host.into_iter().flat_map(|host| &host.members).map(String::as_str);
+    let ids = Vec::from_iter(members.chain([id]));
     let mut changes = Vec::new();
     for (trunk, key) in script::list(&all, "").iter().flat_map(|it| POP_LISTS.map(|key| (it, key)))
     {
-        let pops = script::list(trunk, &format!("/{key}"));
+        let pops = script::texts(trunk, &format!("/{key}"));
+        let own = Vec::from_iter(ids.iter().copied().filter(|id| pops.iter().any(|it| it == id)));
         let name = script::text(trunk, "/id");
         ensure!(
-            pops != [id],
+            own.is_empty() || own.len() < pops.len(),
             "{id} is the only entry in `{key}` of the trunk {name}: give it another with \
              `meshctl trunks set {name} {key}=POP`, or delete it"
         );
-        let is_named = pops.contains(&Value::from(id));
-        changes.extend(is_named.then(|| format!("trunks set {name} {key}-={id}")));
+        changes.extend(own.iter().map(|id| format!("trunks set {name} {key}-={id}")));
     }
     // A join that stopped early has left a control node, but no POP that would name its host.
     let strays = inventory.nodes_without_host().filter(|_| host.is_none());
@@ -47,7 +49,7 @@ pub(super) async fn run(id: &str, mesh: &Mesh, printer: &Printer) -> Result<()> 
     // The POP is last, because a repeated run finds the control node by its address.
     let node = host.and_then(|host| host.control.as_ref());
     changes.extend(node.map(|node| format!("control members remove {}", node.node_id)));
-    changes.extend(host.map(|_| format!("pops delete {id}")));
+    changes.extend(ids.iter().filter(|_| host.is_some()).map(|id| format!("pops delete {id}")));
     for change in &changes {
         script.write(change, &[]).await?;
     }

@@ -237,7 +237,8 @@ impl Job<'_> {
         );
         let stores = values(script::list(&script.read("domains list").await?, ""), "/place");
         let pops = crate::survey::members(&mesh).await?.pops.into_iter().filter_map(|it| it.pop);
-        let other_pops = pops.map(|pop| pop.pop_id).filter(|id| *id != host.settings.id).collect();
+        let is_own = |id: &String| host.roles().any(|role| host.settings.pop_id(role) == *id);
+        let other_pops = pops.map(|pop| pop.pop_id).filter(|id| !is_own(id)).collect();
         crate::backup::run(&tables.display().to_string(), None, &mesh, &Printer::capturing())
             .await?;
         Ok(Survey { members, other_pops, stores })

@@ -69,7 +69,7 @@ pub(super) struct Contents<'a> {
     pub(super) left_out: Vec<String>,
     /// What the mesh's and desk's own backups replace, and the backups themselves.
     excluded: Vec<PathBuf>,
-    pop_data: PathBuf,
+    pop_data: Vec<PathBuf>,
     /// The user and group of each service's directory.
     owners: Vec<(Role, u32, u32)>,
 }
@@ -85,7 +85,7 @@ impl<'a> Contents<'a> {
             others: Vec::new(),
             left_out: Vec::new(),
             excluded: target.map(Path::to_owned).into_iter().chain([super::home(layout)]).collect(),
-            pop_data: layout.home(Role::Pop).join("data"),
+            pop_data: Vec::new(),
             owners: host.roles().filter(|_| layout.is_system()).filter_map(owner).collect(),
         };
         for role in host.roles().filter(|role| *role != Role::Signer) {
@@ -112,12 +112,12 @@ impl<'a> Contents<'a> {
         let home = self.host.layout.home(role);
         match role {
             Role::Control => self.excluded.extend(config.path("node.data_dir", "")),
-            Role::Pop => {
+            Role::Pop | Role::Member(_) => {
                 let data = config.path("pop.data_dir", "").filter(|data| !data.starts_with(&home));
                 for dir in data.iter().chain(&config.path("apps.prompts", "")) {
                     self.add_other(dir, false);
                 }
-                self.pop_data = config.path("pop.data_dir", "").unwrap_or(home.join("data"));
+                self.pop_data.push(config.path("pop.data_dir", "").unwrap_or(home.join("data")));
             }
             Role::Desk => {
                 self.excluded
@@ -242,8 +242,8 @@ impl<'a> Contents<'a> {
         let is_elsewhere = self.others.iter().any(|other| other.path == path)
             || self.excluded.iter().any(|excluded| excluded == path);
         // The rest of a POP's data is fetched again, or would be sent twice.
-        let in_pop_data = path.strip_prefix(&self.pop_data).ok();
-        let is_record = in_pop_data.filter(|_| self.pop_data.starts_with(top)).is_none_or(|path| {
+        let mut pop_data = self.pop_data.iter().filter(|data| data.starts_with(top));
+        let is_record = pop_data.find_map(|data| path.strip_prefix(data).ok()).is_none_or(|path| {
             path.to_string_lossy().starts_with("cdr")
                 || path.starts_with("copies")
                 || path.starts_with("apps/recordings")

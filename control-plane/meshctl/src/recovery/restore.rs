@@ -276,7 +276,7 @@ impl Restore {
             return Ok(());
         }
         let mut files = vec![layout.settings(), layout.ca(None), layout.operator_config()];
-        for role in Role::ALL {
+        for role in Role::with_members() {
             files.push(layout.config(role));
             files.extend(list(&layout.home(role))?);
         }

@@ -39,7 +39,7 @@ pub(super) fn install(gateway: &Gateway, ca: &str, start: bool, printer: &Printe
         layout.write(None, &config, &text, 0o644)?;
     }
     if start {
-        start_unit(unit)?;
+        start_unit(&unit)?;
     }
     let state =
         if start { "started".into() } else { format!("next: systemctl enable --now {unit}") };

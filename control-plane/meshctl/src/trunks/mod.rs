@@ -142,6 +142,9 @@ async fn store_one(mut trunk: Trunk, put: &PutTrunk, mesh: &Mesh, printer: &Prin
         Some(_) => failover::fit_to_level(&mut trunk, mesh).await,
     };
     apply(&mut trunk, &normalize(&put.set)?)?;
+    if trunk.names_site() {
+        trunk.expand_sites(&crate::sites::fetch_pops(mesh).await?)?;
+    }
     let has_options = trunk.profile.is_some();
     // An empty profile removes the stored one.
     trunk.profile.get_or_insert_default();

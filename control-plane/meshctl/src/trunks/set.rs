@@ -76,6 +76,7 @@ async fn attempt(
         None => None,
         Some(_) => failover::fit_to_level(&mut trunk, mesh).await,
     };
+    let settings = &crate::sites::expand_settings(settings.to_vec(), &trunk, mesh).await?;
     let before = trunk.clone();
     apply(&mut trunk, settings)?;
     check_lists(before, trunk.clone(), settings)?;

@@ -104,6 +104,10 @@ impl Run<'_> {
         if role == Some(Role::Desk) {
             return Ok(format!("{HEADER}{}", self.init_desk()?));
         }
+        if let Some(member @ Role::Member(_)) = role {
+            let first = Layout::read_owned(&self.config_path(Some(Role::Pop)))?;
+            return document::for_member(&first, &settings.pop_id(member));
+        }
         let node = role.and_then(|role| host.layout.of_node(role)).zip(host.identity(role)?);
         let Some((layout, identity)) = node else { return Ok(HEADER.to_owned()) };
         let members = [Member {

@@ -13,6 +13,7 @@ use crate::init::label;
 
 const ADDRESSES: &str = "Addresses";
 const CERTIFICATE: &str = "Certificate for browsers";
+const SITE: &str = "Site (see docs/guides/sites.md)";
 const NAMES: &str = "Names, which cannot change later";
 
 #[derive(Args)]
@@ -74,6 +75,9 @@ pub(crate) struct Up {
     behind_proxy: Vec<String>,
 
     #[command(flatten)]
+    site: SiteFlags,
+
+    #[command(flatten)]
     pub(super) storage: super::storage::Storage,
 
     #[command(flatten)]
@@ -91,6 +95,23 @@ pub(crate) struct Up {
     /// Name of the mesh [default: voxmesh]
     #[arg(long, value_parser = label, help_heading = NAMES)]
     mesh: Option<String>,
+}
+
+#[derive(Args)]
+pub(crate) struct SiteFlags {
+    /// POP processes on this host, for more calls than one can carry: 1 to 8 [default: 1]
+    #[arg(long, value_name = "N", help_heading = SITE)]
+    members: Option<u8>,
+    /// Site of these POPs, if other hosts belong to it too [default with --members: the host's id]
+    #[arg(long, value_parser = label, help_heading = SITE)]
+    site: Option<String>,
+}
+
+impl SiteFlags {
+    pub(crate) fn apply(&self, settings: &mut Settings) {
+        settings.members = self.members.or(settings.members);
+        settings.site = self.site.clone().or(settings.site.take());
+    }
 }
 
 impl Up {
@@ -119,6 +140,7 @@ impl Up {
         }
         settings.certificate = self.certificate(&settings)?;
         self.backups.apply(&mut settings)?;
+        self.site.apply(&mut settings);
         check(&settings)?;
         self.storage.parse()?;
         ensure!(
@@ -182,6 +204,9 @@ pub(crate) fn check(settings: &Settings) -> Result<()> {
         // Longer names are derived from them.
         ensure!(value.len() <= 32, "--{key} is too long: use at most 32 characters");
     }
+    settings.site.as_deref().map(label).transpose().context("site")?;
+    let most = Role::MEMBERS_MAX;
+    ensure!((1..=most).contains(&settings.members.unwrap_or(1)), "--members must be 1 to {most}");
     ensure!(id != "ca", "--id ca is reserved for the CA's files: choose another");
     let is_word = tenant.starts_with(|first: char| first.is_ascii_lowercase());
     ensure!(is_word, "--tenant must begin with a letter");

@@ -126,6 +126,7 @@ impl<'a> Run<'a> {
             }
             self.start(role, &mesh).await?;
         }
+        self.follow_members(&mesh).await?;
         let is_public = self.host.settings.hook_url.is_some() && self.host.has(Role::Desk);
         if is_public && self.supervisor.is_none() {
             hairpin::provide(&self.host, self.printer).await?;
@@ -178,7 +179,7 @@ impl<'a> Run<'a> {
         }
         for role in self.host.roles().map(Some).chain(self.host.has_operator().then_some(None)) {
             if self.host.issue(role)? {
-                let whose = role.map_or("meshctl", Role::unit);
+                let whose = role.map_or_else(|| "meshctl".to_owned(), Role::unit);
                 self.printer.hint(&format!("issued a mesh certificate for {whose}"));
             }
         }

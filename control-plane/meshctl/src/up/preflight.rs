@@ -88,7 +88,8 @@ impl Run<'_> {
     }
 
     fn had(&self, listener: &Listener) -> bool {
-        let is_same = |old: &crate::host::Host| old.port(listener.port) == listener.address.port();
+        let Listener { role, port, address, .. } = *listener;
+        let is_same = |old: &crate::host::Host| old.listen_as(role, port).port() == address.port();
         self.state.applied.is_empty() || self.state.applied.iter().any(is_same)
     }
 

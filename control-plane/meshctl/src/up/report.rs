@@ -30,15 +30,22 @@ pub(crate) fn firewall(host: &Host) -> Vec<Rule> {
         (Port::Web, "TCP", browsers, "the workspace"),
         (Port::Media, "UDP", "anywhere", "audio"),
         (Port::Sip, "UDP, TCP", "your carriers", "SIP"),
+        (Port::MemberSip, "UDP, TCP", "your carriers", "SIP of the further members"),
         (Port::Control, "TCP", others, "the control plane"),
         (Port::Join, "TCP", others, "joining"),
         (Port::Overlay, "UDP", others, "calls between hosts"),
         (Port::AppsOverlay, "UDP", others, "menus and queues between hosts"),
+        (Port::MemberOverlay, "UDP", others, "calls of the further members between hosts"),
     ];
     let is_open = |port: Port| host.uses(port) && !host.listen(port).ip().is_loopback();
     let rules = all.into_iter().filter(|(port, ..)| is_open(*port));
     let rule = |(port, protocol, from, purpose)| {
-        let last = (port == Port::Media).then(|| format!("-{}", host.last_media_port()));
+        let last = match port {
+            Port::Media => *host.media_ports(host.last_pop()).end(),
+            Port::MemberSip | Port::MemberOverlay => host.listen_as(host.last_pop(), port).port(),
+            _ => host.port(port),
+        };
+        let last = (last > host.port(port)).then(|| format!("-{last}"));
         Rule {
             protocol,
             ports: format!("{}{}", host.port(port), last.unwrap_or_default()),

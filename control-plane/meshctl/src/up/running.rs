@@ -76,13 +76,14 @@ pub(crate) async fn restart(host: &Host, role: Role) -> Result<()> {
         Role::Signer => return Ok(()),
         Role::Control => Port::Control,
         Role::Pop => Port::Centre,
+        Role::Member(_) => Port::MemberAdmin,
         Role::Gateway => Port::Gateway,
         Role::Proxy => Port::ProxyAdmin,
         Role::Desk => Port::Desk,
     };
     let began = Instant::now();
     while find(layout, role).is_none_or(|new| Some(new) == old)
-        || tokio::net::TcpStream::connect(host.listen(port)).await.is_err()
+        || tokio::net::TcpStream::connect(host.listen_as(role, port)).await.is_err()
     {
         ensure!(
             began.elapsed() < RESTART_TIMEOUT,

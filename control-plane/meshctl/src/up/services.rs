@@ -47,6 +47,29 @@ impl Run<'_> {
         self.save_state()
     }
 
+    /// Stops the members that the settings no longer have, and gives new ones their share of the carriers' calls.
+    pub(super) async fn follow_members(&mut self, mesh: &Mesh) -> Result<()> {
+        let applied = self.state.applied.iter().map(|old| old.settings.members.unwrap_or(1));
+        let [fewest, most] = [applied.clone().min(), applied.max()].map(|it| it.unwrap_or(1));
+        let count = self.host.settings.members.unwrap_or(1);
+        for role in (count + 1..=most).map(Role::Member) {
+            if self.supervisor.is_none() {
+                systemd::systemctl(&["disable", "--now", &role.unit()])?;
+            }
+            let id = self.host.settings.pop_id(role);
+            crate::table::note(&format!(
+                "{id} no longer runs: take it out of its trunks with `meshctl trunks set TRUNK pops-={id}`. \
+                 To remove it for good, run `meshctl pops delete {id}`, and move {} away: it has call records",
+                self.host.layout.home(role).display()
+            ));
+        }
+        if count > fewest && self.host.has_operator() {
+            let script = Script { mesh, printer: self.printer, dry_run: false };
+            crate::hosts::objects::extend_to_members(&self.host.settings, &script).await?;
+        }
+        Ok(())
+    }
+
     pub(super) fn is_running(&mut self, role: Role) -> Result<bool> {
         match &mut self.supervisor {
             Some(supervisor) => Ok(supervisor.is_running(role)),
@@ -130,6 +153,14 @@ impl Run<'_> {
                     alive.any(|pop| pop.registrant() == id)
                 };
                 has_own(&members.pops) && has_own(&members.app_nodes) && accepts(Port::Centre).await
+            }
+            Role::Member(_) if !self.host.has_operator() => {
+                TcpStream::connect(self.host.listen_as(role, Port::MemberAdmin)).await.is_ok()
+            }
+            Role::Member(_) => {
+                let pops = survey::members(mesh).await.unwrap_or_default().pops;
+                let mut alive = pops.iter().filter(|node| node.alive).flat_map(|node| &node.pop);
+                alive.any(|pop| pop.pop_id == self.host.settings.pop_id(role))
             }
             Role::Gateway => accepts(Port::Gateway).await,
             Role::Proxy => accepts(Port::ProxyAdmin).await,

@@ -23,7 +23,7 @@ const DELAY_MAX: Duration = Duration::from_secs(30);
 const STABLE_UPTIME: Duration = Duration::from_secs(60);
 /// As `TimeoutStopSec` of the POP's unit.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// The POP ends its calls while the browsers are still connected.
+/// These follow the further members. The POP ends its calls while the browsers are still connected.
 const STOP_ORDER: [Role; 5] = [Role::Pop, Role::Proxy, Role::Gateway, Role::Desk, Role::Control];
 
 /// Catches SIGTERM and SIGINT from now on, and completes at the first of them.
@@ -117,7 +117,7 @@ impl Supervisor {
     }
 
     pub(super) async fn stop(&mut self, printer: &Printer) {
-        for role in STOP_ORDER {
+        for role in (2..=Role::MEMBERS_MAX).map(Role::Member).chain(STOP_ORDER) {
             self.reap();
             let Some(pid) = self.services.get(&role).and_then(|service| service.pid) else {
                 continue;

@@ -13,7 +13,7 @@ pub(super) fn systemctl(words: &[&str]) -> Result<String> {
 }
 
 pub(super) fn property(role: Role, name: &str) -> Result<String> {
-    systemctl(&["show", "--value", "--property", name, role.unit()])
+    systemctl(&["show", "--value", "--property", name, &role.unit()])
 }
 
 pub(super) fn is_active(role: Role) -> Result<bool> {
@@ -25,7 +25,7 @@ pub(super) fn enable(role: Role) -> Result<()> {
     let unit = role.unit();
     if property(role, "UnitFileState")? != "enabled" {
         let fix = || format!("{unit}.service cannot be enabled: install the package voxmesh");
-        systemctl(&["enable", unit]).with_context(fix)?;
+        systemctl(&["enable", &unit]).with_context(fix)?;
     }
     Ok(())
 }
@@ -35,7 +35,7 @@ pub(super) fn reload() -> Result<()> {
 }
 
 pub(super) fn stop(role: Role) -> Result<()> {
-    systemctl(&["stop", role.unit()]).map(drop)
+    systemctl(&["stop", &role.unit()]).map(drop)
 }
 
 pub(super) fn restart(role: Role) -> Result<()> {
@@ -43,7 +43,7 @@ pub(super) fn restart(role: Role) -> Result<()> {
     if role == Role::Control {
         reload()?;
     }
-    let started = systemctl(&["restart", role.unit()]).ok();
+    let started = systemctl(&["restart", &role.unit()]).ok();
     started.map(drop).with_context(|| format!("{} did not start{}", role.unit(), log_tail(role)))
 }
 
@@ -51,7 +51,7 @@ pub(super) fn restart(role: Role) -> Result<()> {
 pub(super) fn log_tail(role: Role) -> String {
     let unit = role.unit();
     let lines =
-        output(Command::new("journalctl").args(["--unit", unit, "--lines=8", "--output=cat"]));
+        output(Command::new("journalctl").args(["--unit", &unit, "--lines=8", "--output=cat"]));
     format!(": see `journalctl -u {unit}`, which ends with:\n{}", lines.unwrap_or_default())
 }
 
@@ -61,7 +61,7 @@ pub(super) fn as_user(role: Role, program: &Path) -> Command {
     let mut command = Command::new("setpriv");
     command.args([format!("--reuid={user}"), format!("--regid={user}")]);
     command.args(["--init-groups", "--pdeathsig=KILL"]);
-    if matches!(role, Role::Control | Role::Pop | Role::Proxy) {
+    if role.node().is_some() || role == Role::Proxy {
         command.args(["--inh-caps=+net_bind_service", "--ambient-caps=+net_bind_service"]);
     }
     command.arg(program);

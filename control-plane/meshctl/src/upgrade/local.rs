@@ -33,9 +33,9 @@ fn is_replaced(host: &Host, role: Role) -> Option<bool> {
 pub(super) fn mark(host: &Host, all: &mut [Node]) {
     let control = format!("control-{}", host.settings.node_id);
     for node in all {
-        let names = [(Role::Control, &control), (Role::Pop, &host.settings.id)];
-        let own = names.into_iter().find(|(role, name)| host.has(*role) && **name == node.name);
-        node.local = own.map(|(role, _)| role);
+        let name =
+            |role| if role == Role::Control { control.clone() } else { host.settings.pop_id(role) };
+        node.local = host.roles().find(|role| role.node().is_some() && name(*role) == node.name);
         node.is_replaced = node.local.and_then(|role| is_replaced(host, role)).unwrap_or(false);
         node.has_proxy = node.has_web_url;
     }
@@ -67,7 +67,7 @@ pub(super) fn complete(host: &Host, steps: &mut Vec<Step>, with_services: bool) 
         })?;
         if is_replaced || has_own_node {
             let step = Step {
-                node: role.unit().to_owned(),
+                node: role.unit(),
                 from: "an earlier build".to_owned(),
                 command: describe_restart(host, role),
                 local: Some(role),

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use proto::control::list_pops_response::Entry;
+use proto::site::PREFIX;
 use serde::Serialize;
 use serde_json::json;
 
@@ -29,7 +30,7 @@ const SSH: &str = "ssh root@{host} systemctl try-restart {units}";
 
 #[derive(Args)]
 pub(crate) struct Upgrade {
-    /// Only these nodes, such as fra1 or control-2 [default: all]
+    /// Only these nodes, such as fra1, site:fra or control-2 [default: all]
     nodes: Vec<String>,
     /// Version that is installed on the hosts [default: that of this meshctl]
     #[arg(long, value_name = "VERSION", default_value = env!("CARGO_PKG_VERSION"), hide_default_value = true)]
@@ -69,6 +70,10 @@ struct Node {
     name: String,
     role: Role,
     host: String,
+    /// As `site:NAME`, or empty.
+    site: String,
+    /// Its number, if it is a further member on a host of `meshctl up`.
+    member: Option<u8>,
     version: String,
     is_up: bool,
     is_learner: bool,
@@ -86,6 +91,12 @@ struct Node {
     local: Option<host::Role>,
     /// Another build was installed here since it started.
     is_replaced: bool,
+}
+
+impl Node {
+    fn is_among(&self, names: &[String]) -> bool {
+        names.iter().any(|name| *name == self.name || !name.is_empty() && *name == self.site)
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -152,14 +163,16 @@ pub(crate) async fn run(order: &Upgrade, mesh: &Mesh, printer: &Printer) -> Resu
 impl Upgrade {
     fn plan(&self, all: &[Node]) -> Result<Vec<Step>> {
         for name in self.nodes.iter().chain(&self.skip) {
-            find(all, name)?;
+            if !all.iter().any(|node| node.site == *name) {
+                find(all, name)?;
+            }
         }
         self.check_whole(all)?;
         let mut due: Vec<&Node> =
             all.iter().filter(|node| node.version != self.to || node.is_replaced).collect();
-        due.retain(|node| !self.skip.contains(&node.name));
-        due.retain(|node| self.nodes.is_empty() || self.nodes.contains(&node.name));
-        due.sort_by_key(|node| node.role);
+        due.retain(|node| !node.is_among(&self.skip));
+        due.retain(|node| self.nodes.is_empty() || node.is_among(&self.nodes));
+        due.sort_by_key(|node| (node.role, &node.site));
         due.into_iter().map(|node| self.plan_step(node)).collect()
     }
 
@@ -173,10 +186,11 @@ impl Upgrade {
                 "{name:?} advertises {word:?}, which is not a host name: --skip it"
             );
         }
+        let member = node.member.map(|number| host::Role::Member(number).unit());
         let units = match node.role {
             Role::Follower | Role::Leader => "control-signer control-plane",
             Role::Pop if node.has_proxy => "pop-node voxmesh-gateway voxmesh-proxy voxmesh-desk",
-            Role::Pop | Role::App => "pop-node",
+            Role::Pop | Role::App => member.as_deref().unwrap_or("pop-node"),
         };
         let command =
             self.restart.replace("{host}", host).replace("{name}", name).replace("{units}", units);
@@ -186,7 +200,7 @@ impl Upgrade {
 
     /// Refuses to take a node out while another is out already.
     fn check_whole(&self, all: &[Node]) -> Result<()> {
-        for node in all.iter().filter(|node| !self.skip.contains(&node.name)) {
+        for node in all.iter().filter(|node| !node.is_among(&self.skip)) {
             let name = &node.name;
             ensure!(node.is_up, "{name} does not answer: bring it back, or add --skip {name}");
             ensure!(
@@ -206,7 +220,7 @@ impl Upgrade {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         let is_available =
-            |node: &Node| !node.lags || node.name == step.node || self.skip.contains(&node.name);
+            |node: &Node| !node.lags || node.name == step.node || node.is_among(&self.skip);
         let all = self.wait(mesh, &|all| all.iter().all(is_available)).await;
         let all =
             all.context("a POP cannot keep up, or no control node answers: see `meshctl health`")?;
@@ -219,7 +233,12 @@ impl Upgrade {
             return self.restart(step, host, node, revision, mesh).await;
         }
         // A drain would refuse new callers, and has nowhere to move calls.
-        let is_other = |other: &Node| other.role == Role::Pop && other.is_up && other.name != *name;
+        // Further members cannot take the browsers of their host's first POP.
+        let is_other = |other: &Node| {
+            let is_own_member =
+                node.member.is_none() && other.host == node.host && other.member.is_some();
+            other.role == Role::Pop && other.is_up && other.name != *name && !is_own_member
+        };
         if host.is_some() && node.role == Role::Pop && !all.iter().any(is_other) {
             self.wait_until_idle(name, mesh).await?;
             return self.restart(step, host, node, revision, mesh).await;
@@ -239,8 +258,7 @@ impl Upgrade {
         self.restart(step, host, node, revision, mesh).await.with_context(stays)?;
         let revision = pops::end_drain(name, node.is_cordoned, mesh).await.with_context(stays)?;
         // The next POP can move its calls here only after it has seen that the drain ended.
-        let has_revision =
-            |node: &Node| node.revision >= revision || self.skip.contains(&node.name);
+        let has_revision = |node: &Node| node.revision >= revision || node.is_among(&self.skip);
         self.wait(mesh, &|all| all.iter().all(has_revision))
             .await
             .context("not all nodes have caught up with the control plane")
@@ -342,7 +360,11 @@ async fn fetch_nodes(mesh: &Mesh) -> Result<Vec<Node>> {
     let mut all: Vec<Node> =
         status::survey(mesh).await?.nodes.into_iter().map(control_node).collect();
     let members = survey::members(mesh).await?;
-    all.extend(members.pops.into_iter().map(pop_node));
+    let pops = || members.pops.iter().flat_map(|entry| &entry.pop);
+    for entry in &members.pops {
+        let first = entry.pop.as_ref().and_then(|pop| crate::hosts::first_member(pop, pops()));
+        all.push(Node { member: first.map(|(_, number)| number), ..pop_node(entry.clone()) });
+    }
     for app in members.app_nodes.into_iter().map(pop_node) {
         // The child of a POP is restarted with it.
         if !all.iter().any(|node| node.role == Role::Pop && node.host == app.host) {
@@ -371,6 +393,10 @@ fn pop_node(entry: Entry) -> Node {
         lags: pop.lags(),
         calls: entry.silent_ms.filter(|ms| *ms <= pops::REPORT_AGE_MAX_MS).map(|_| entry.calls),
         has_web_url: !pop.web_url.is_empty(),
+        site: Some(&pop.site)
+            .filter(|it| !it.is_empty())
+            .map(|it| [PREFIX, it].concat())
+            .unwrap_or_default(),
         name: pop.pop_id,
         role: if pop.runs_apps { Role::App } else { Role::Pop },
         host: host_of(&pop.overlay_address),
@@ -428,6 +454,19 @@ mod tests {
         assert_eq!(plan("", &mesh()), "control-2@192.0.2.2 control-1@192.0.2.1 fra1@2001:db8::1");
         assert_eq!(plan("control-1 iad1", &mesh()), "control-1@192.0.2.1");
         assert!(plan("fra9", &mesh()).contains("no node \"fra9\""));
+    }
+
+    #[test]
+    fn a_site_is_named_as_one_and_each_member_has_its_unit() {
+        let mut all = mesh();
+        all[0].site = "site:fra".into();
+        all.push(Node { name: "fra1-2".into(), member: Some(2), ..all[0].clone() });
+        assert_eq!(plan("site:fra", &all), "fra1@2001:db8::1 fra1-2@2001:db8::1");
+        assert!(!plan("--skip site:fra", &all).contains("fra"));
+        let given =
+            Upgrade::augment_args(clap::Command::new("upgrade")).get_matches_from(["upgrade"]);
+        let step = Upgrade::from_arg_matches(&given).unwrap().plan_step(&all[5]).unwrap();
+        assert!(step.command.ends_with("try-restart pop-node@2"));
     }
 
     #[test]

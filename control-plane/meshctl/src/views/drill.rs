@@ -21,7 +21,7 @@ const LOST_CALLS_MAX: usize = 20;
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct PreviewDrill {
-    /// The POP that would be lost or drained. Give either this or `region`.
+    /// The POP, or `site:NAME`, that would be lost or drained. Give either this or `region`.
     pop: Option<String>,
     /// The region that would be lost, with its control nodes.
     region: Option<String>,
@@ -117,6 +117,12 @@ impl View for PreviewDrill {
 }
 
 fn choose<'a>(poll: &'a Poll, pop: Option<&str>, region: Option<&str>) -> Result<Vec<&'a Pop>> {
+    if let Some(site) = pop.and_then(|id| id.strip_prefix(proto::site::PREFIX)) {
+        let members =
+            Vec::from_iter(poll.pops().filter(|pop| pop.site == site && !site.is_empty()));
+        anyhow::ensure!(!members.is_empty(), invalid("pop", &format!("there is no site {site}")));
+        return Ok(members);
+    }
     if let Some(id) = pop {
         return Ok(vec![poll.pop(id)?]);
     }

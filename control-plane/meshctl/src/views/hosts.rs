@@ -17,8 +17,8 @@ use crate::connect::Mesh;
 use crate::doctor::gather::{Facts, Member, PopStatus};
 use crate::doctor::web::fetch_certificate;
 use crate::host::Layout;
-use crate::hosts::host_of;
 use crate::hosts::probe::ask_desk;
+use crate::hosts::{first_member, host_of};
 use crate::proxy::certificates::{Defect, validity};
 use crate::proxy::config::normalize;
 use crate::recovery;
@@ -85,7 +85,15 @@ impl View for ListHosts {
     async fn get(self, mesh: &Mesh) -> Result<HostList> {
         let Examination { poll, facts, .. } = Examination::run(mesh, SECONDS, None).await?;
         let pops = poll.pops().zip(&facts.pops).map(|(pop, site)| describe(pop, site, &facts));
-        let mut hosts = join_all(pops).await;
+        let mut hosts: Vec<HostSummary> = Vec::new();
+        for (host, pop) in join_all(pops).await.into_iter().zip(poll.pops()) {
+            let first = first_member(pop, poll.pops());
+            match hosts.iter_mut().find(|it| first.is_some_and(|(first, _)| first.pop_id == it.id))
+            {
+                Some(first) => first.roles.extend(host.roles),
+                None => hosts.push(host),
+            }
+        }
         for member in &facts.members {
             let address = host_of(&member.address);
             if let Some(host) = hosts.iter_mut().find(|host| host.address == address) {

@@ -61,6 +61,8 @@ struct Totals {
 struct PopSummary {
     id: String,
     region: String,
+    /// The POPs of a region that have the same one are its members.
+    site: Option<String>,
     version: String,
     location: Option<Place>,
     state: PopCondition,
@@ -164,6 +166,7 @@ fn summarize(site: &PopStatus, entry: &Entry, revision: u64, findings: &[Finding
     PopSummary {
         id: pop.pop_id,
         region: pop.region,
+        site: Some(pop.site).filter(|site| !site.is_empty()),
         version: pop.version,
         location: pop.location.map(|location| Place {
             city: location.city,

@@ -76,6 +76,8 @@ impl Config for Api {
                 let until_ms = wall_ms().saturating_add(REQUEST_LIFE_MS);
                 let is_retry = draft.remembers_request(&principal, &request_id, until_ms);
                 let state = (!is_retry).then_some(&draft);
+                let mut objects = changes.iter_mut().filter_map(|change| change.object.as_mut());
+                objects.try_for_each(|object| expand_sites(object, &draft))?;
                 changes.iter_mut().try_for_each(|change| check_change(change, &rights, state))?;
                 Ok::<_, Failure>(changes)
             };
@@ -107,6 +109,7 @@ impl Api {
         for object in &mut objects {
             let Some(key) = Key::of(object) else { continue };
             let checked = rights.check_read(&key).and_then(|()| normalise(object));
+            let checked = checked.and_then(|()| expand_sites(object, &draft));
             checked.map_err(|failure| failure.about(&key))?;
         }
         let may_reveal = |key: &Key| {
@@ -168,6 +171,13 @@ fn normalise(object: &mut ConfigObject) -> Result<(), Failure> {
     }
     config::normalise(object);
     Ok(())
+}
+
+fn expand_sites(object: &mut ConfigObject, state: &State) -> Result<(), Failure> {
+    match &mut object.kind {
+        Some(Kind::Trunk(trunk)) => review::expand_sites(trunk, state),
+        _ => Ok(()),
+    }
 }
 
 /// Runs the checks that an object's own RPC makes without the state, before it has a command.

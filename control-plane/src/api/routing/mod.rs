@@ -197,6 +197,12 @@ impl Api {
     ) -> Result<command::Kind, Failure> {
         let mut trunk = trunk.ok_or_else(|| Failure::invalid("trunk is missing"))?;
         control_core::config::normalise_host(&mut trunk.host);
+        if trunk.names_site() {
+            let inspect = move |replica: &Replica| {
+                review::expand_sites(&mut trunk, replica.state()).map(|()| trunk)
+            };
+            trunk = self.0.cluster.read(Freshness::Linearizable, inspect).await?.0?;
+        }
         if !may_reveal || secrets::has_hidden_values(&trunk) {
             let id = trunk.trunk_id.clone();
             let inspect = move |replica: &Replica| replica.state().trunk(&id).unwrap_or_default();

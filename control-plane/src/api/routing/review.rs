@@ -8,8 +8,9 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use control_core::state::store::Store;
 use control_core::state::{State, source_block};
-use proto::control::{DigestCredentials, Route, Trunk, Warning};
+use proto::control::{DigestCredentials, Pop, Route, Trunk, Warning};
 use proto::numbering::{EMERGENCY_CODES, countries, country};
+use proto::profile::phone::is_phone;
 
 use crate::api::Failure;
 
@@ -17,6 +18,21 @@ use crate::api::Failure;
 pub(super) const ENTRIES_MAX: usize = 256;
 /// A number may begin with 0 after these country codes.
 const KEEP_THEIR_ZERO: [&str; 8] = ["39", "225", "229", "241", "242", "378", "800", "808"];
+
+/// Replaces each `site:NAME` among a trunk's POPs with the members of that site.
+pub(in crate::api) fn expand_sites<S: Store>(
+    trunk: &mut Trunk,
+    state: &State<S>,
+) -> Result<(), Failure> {
+    if !trunk.names_site() {
+        return Ok(());
+    }
+    if trunk.pop_ids.len().max(trunk.accepted_pop_ids.len()) > ENTRIES_MAX {
+        return Err(Failure::invalid(format!("pop_ids has more than {ENTRIES_MAX} entries")));
+    }
+    let expanded = trunk.expand_sites(&Vec::from_iter(state.pops()));
+    expanded.map_err(|why| Failure::invalid(why.to_string()))
+}
 
 /// Refuses a trunk that can never work as written.
 pub(in crate::api) fn check_trunk(trunk: &Trunk) -> Result<(), Failure> {
@@ -155,8 +171,23 @@ fn of_prefix(prefix: &str) -> Option<Warning> {
     Some(warning("prefix", message, format!("write {code}{rest}, unless a short code is meant")))
 }
 
+/// An account has three homes among its POPs, and their hash knows no sites.
+fn homes_at_one_site<S: Store>(account: &Trunk, state: &State<S>) -> Option<Warning> {
+    let named = account.pop_ids.iter().take(ENTRIES_MAX).filter(|_| is_phone(account));
+    let pops = Vec::from_iter(named.filter_map(|id| state.pop(id)));
+    let members = |pop: &Pop| pops.iter().filter(|it| it.site_key() == pop.site_key()).count();
+    let crowded = pops.iter().find(|pop| (3..pops.len()).contains(&members(pop)))?;
+    let message =
+        format!("all three POPs that keep its registrations may be at the site {}", crowded.site);
+    Some(warning("pop_ids", message, "name at most two members of each site"))
+}
+
 /// Returns what is doubtful about writing this trunk.
 pub(in crate::api) fn of_trunk<S: Store>(trunk: &Trunk, state: &State<S>) -> Vec<Warning> {
+    let mut trunk = trunk.clone();
+    // The write says what is wrong with a site.
+    let Ok(()) = expand_sites(&mut trunk, state) else { return Vec::new() };
+    let trunk = &trunk;
     let mut found = Vec::new();
     let is_unknown = |pop: &&String| *pop != "*" && state.pop(pop).is_none();
     for (field, pops) in
@@ -168,6 +199,7 @@ pub(in crate::api) fn of_trunk<S: Store>(trunk: &Trunk, state: &State<S>) -> Vec
         }
     }
     found.extend(super::tls::warnings(trunk, state));
+    found.extend(homes_at_one_site(trunk, state));
     let mut seen = BTreeSet::from([trunk.trunk_id.as_str()]);
     let is_conflicting = |id: &&str| {
         state.trunk(id).is_some_and(|other| !proto::profile::matching::are_distinct(trunk, &other))
@@ -197,8 +229,8 @@ pub(in crate::api) fn of_trunk<S: Store>(trunk: &Trunk, state: &State<S>) -> Vec
 fn of_missing_sources(trunk: &Trunk, stored: &Trunk) -> Option<Warning> {
     // A write without a profile keeps the stored one.
     let profiled = if trunk.profile.is_some() { trunk } else { stored };
-    let needs_none = proto::profile::phone::is_phone(profiled)
-        || proto::profile::register::Account::of(profiled).is_some();
+    let needs_none =
+        is_phone(profiled) || proto::profile::register::Account::of(profiled).is_some();
     let message = "without sources no call comes in, whatever its credentials";
     (trunk.inbound_auth.is_some() && trunk.sources.is_empty() && !needs_none)
         .then(|| warning("inbound_auth", message, "add --source, or use --outbound-auth"))

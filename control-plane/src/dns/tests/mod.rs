@@ -374,3 +374,19 @@ fn a_sick_pop_is_named_with_its_share_or_if_there_is_no_other() {
     let full = weight(100, 2).unwrap();
     assert_eq!([weight(0, 2), weight(50, 2), weight(0, 1)], [None, Some(full / 2), Some(full)]);
 }
+
+#[test]
+fn a_large_site_leaves_room_for_other_regions_and_names_only_hosts_with_the_default_port() {
+    let member = |number: u16| Pop {
+        site: "fra".into(),
+        sip_addresses: vec![format!("udp:203.0.113.{number}:{}", 5059 + number)],
+        ..pop(&format!("fra{number}"), "eu", "")
+    };
+    let zone =
+        zone(&Vec::from_iter((1..=16).map(member).chain([pop("iad1", "us", "203.0.113.99")])));
+    let find = |at, kind| zone.find(&name(at), kind, Some("eu"), 3).answers;
+    let services = find(UDP, RecordType::SRV);
+    assert!(services.len() == 12 && services[11].to_string().contains("iad1"), "{services:?}");
+    let addresses = find("sip.acme.example.", RecordType::A);
+    assert_eq!(Vec::from_iter(addresses.iter().map(|it| it.data.to_string())), ["203.0.113.1"]);
+}

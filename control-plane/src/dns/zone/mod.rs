@@ -21,6 +21,9 @@ use super::signer::Signer;
 
 /// Targets that fit into a datagram. No client tries as many.
 const TARGETS_MAX: usize = 12;
+/// So many of them are kept for other regions, for when the client's is lost.
+const FAR_TARGETS_MIN: usize = 2;
+const SIP_PORT: u16 = 5060;
 /// The priorities of POPs in the client's region, and elsewhere.
 const NEAR: u16 = 10;
 const FAR: u16 = 20;
@@ -63,6 +66,8 @@ struct Target {
     transport: Transport,
     region: String,
     weight: u16,
+    /// It is of a site.
+    is_member: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -140,7 +145,8 @@ impl Zone {
                 let weight =
                     u16::try_from((u32::from(weight) * percent).div_ceil(100)).unwrap_or(weight);
                 let region = pop.region.clone();
-                targets.push(Target { name, at, transport, region, weight });
+                let is_member = !pop.site.is_empty();
+                targets.push(Target { name, at, transport, region, weight, is_member });
             }
         }
         let tls = below(&["_sips", "_tcp"]);
@@ -260,7 +266,11 @@ impl Zone {
             }
             RecordType::A | RecordType::AAAA => {
                 // Clients that know no SRV try these as they come, so they get only the best.
-                let best = self.chosen(|_| true, Client { region, rotation });
+                // They also use the default port, at which a host's further members do not listen.
+                let is_default = |target: &Target| target.at.port() == SIP_PORT;
+                let has_default = self.targets.iter().any(is_default);
+                let is_reached = |it: &Target| !it.is_member || is_default(it) || !has_default;
+                let best = self.chosen(is_reached, Client { region, rotation });
                 let first = best.first().map(|(priority, _)| *priority);
                 let best = best.iter().filter(|(priority, _)| Some(*priority) == first);
                 let mut addresses: Vec<IpAddr> = Vec::new();
@@ -309,10 +319,11 @@ impl Zone {
         let near: Vec<_> = wanted().filter(|target| is_near(target)).map(|t| (NEAR, t)).collect();
         let far: Vec<_> = wanted().filter(|target| !is_near(target)).map(|t| (FAR, t)).collect();
         let mut chosen = Vec::new();
-        for mut group in [near, far] {
+        let near_max = TARGETS_MAX - far.len().min(FAR_TARGETS_MIN);
+        for (mut group, most) in [(near, near_max), (far, TARGETS_MAX)] {
             let by = usize::from(rotation) % group.len().max(1);
             group.rotate_left(by);
-            chosen.extend(group);
+            chosen.extend(group.into_iter().take(most));
         }
         chosen.truncate(TARGETS_MAX);
         chosen

@@ -38,6 +38,9 @@ pub struct PopLoad {
     pub free_ports: Option<usize>,
     /// Re-INVITEs a second to each trunk that is not in `mesh_rates`.
     pub takeover_rate: u32,
+    /// The POPs with the same site share that rate.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub site: String,
     /// Re-INVITEs a second from all POPs together, by trunk.
     pub mesh_rates: BTreeMap<String, f64>,
     pub legs: Vec<(LegGroup, usize)>,
@@ -200,16 +203,22 @@ fn reinvite_seconds(
     taken: &BTreeMap<&str, TakeoverLoad>,
 ) -> BTreeMap<String, f64> {
     let mesh_rates = BTreeMap::from_iter(pops.values().flat_map(|load| &load.mesh_rates));
-    let mut seconds = BTreeMap::new();
+    let mut by_sender = BTreeMap::<_, f64>::new();
     for (pop, taken) in taken {
         let own_rate = f64::from(pops.get(*pop).map_or(1, |load| load.takeover_rate.max(1)));
+        let site = pops.get(*pop).map(|load| load.site.as_str()).filter(|site| !site.is_empty());
         for (trunk, legs) in &taken.reinvites {
-            let seconds: &mut f64 = seconds.entry(trunk.clone()).or_default();
-            *seconds = match mesh_rates.get(trunk) {
-                Some(rate) => *seconds + legs / **rate,
-                None => seconds.max(legs / own_rate),
+            let (sender, rate) = match mesh_rates.get(trunk) {
+                Some(rate) => (None, **rate),
+                None => (Some(site.ok_or(*pop)), own_rate),
             };
+            *by_sender.entry((trunk, sender)).or_default() += legs / rate;
         }
+    }
+    let mut seconds = BTreeMap::<_, f64>::new();
+    for ((trunk, _), needed) in by_sender {
+        let longest = seconds.entry(trunk.clone()).or_default();
+        *longest = longest.max(needed);
     }
     seconds
 }
@@ -239,6 +248,7 @@ mod tests {
             free_calls,
             free_cost: usize::MAX,
             takeover_rate: 10,
+            site: String::new(),
             legs,
             ..<_>::default()
         }

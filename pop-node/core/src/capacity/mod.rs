@@ -6,4 +6,4 @@ mod forecast;
 mod plan;
 
 pub use forecast::{Forecast, LegGroup, PopLoad, Standby, Survivor, forecast};
-pub use plan::{Demand, Plan, PlanError, UnitCosts, plan};
+pub use plan::{Demand, MEDIA_THREADS_MAX, Plan, PlanError, UnitCosts, plan};

@@ -119,7 +119,7 @@ impl Tally {
 
 #[derive(Debug, Clone, Default)]
 pub struct TrunkTally {
-    /// The trunk's `max_calls`; 0 means no limit.
+    /// This POP's share of the trunk's `max_calls`; 0 means no limit.
     pub limit: u32,
     pub inbound: Tally,
     pub outbound: Tally,
@@ -189,8 +189,10 @@ impl Tallies {
         for (id, _) in own.filter(|(_, trunk)| !is_phone(trunk)).take(TRUNKS_MAX) {
             report.place(id, false);
         }
+        let pop = proto::id::PopId::new(pop).ok();
         for (id, tally) in &mut report.0 {
-            tally.limit = id.as_ref().and_then(|id| view.trunk(id)).map_or(0, |it| it.max_calls);
+            let limit = || view.call_limit(view.trunk(id.as_ref()?)?, pop.as_ref()?);
+            tally.limit = limit().unwrap_or(0);
         }
         report.0
     }

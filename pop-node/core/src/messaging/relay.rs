@@ -107,7 +107,7 @@ impl MessageRelay {
         }
         let to = find_addressee(&request.uri, &incoming.trunk, &resources.view)
             .ok_or(Status::NOT_FOUND)?;
-        let mut pops = pops_of(&resources.view, &to.trunk, &resources.config.id);
+        let mut pops = pops_of(&resources.view, &to.trunk, &resources.config.id, 0);
         pops.retain(|pop| !resources.is_out_of_reach(pop));
         let next_hop = pops.first().cloned().ok_or(Status::TEMPORARILY_UNAVAILABLE)?;
         let caller = identify(&mut request.clone(), sender).caller;

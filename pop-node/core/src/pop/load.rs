@@ -30,6 +30,11 @@ impl Pop {
             free_cost: room.free_cost,
             free_ports: room.free_ports,
             takeover_rate: resources.config.limits.takeover_rate,
+            site: resources
+                .view
+                .pop(&resources.config.id)
+                .map(|pop| pop.site.clone())
+                .unwrap_or_default(),
             mesh_rates,
             legs: legs.into_iter().collect(),
         }

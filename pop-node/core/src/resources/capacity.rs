@@ -92,8 +92,8 @@ impl Resources {
 
     /// Returns whether a trunk is full, counting its calls in both directions.
     pub(crate) fn is_full(&self, trunk: &TrunkId) -> bool {
-        let limit = self.view.trunk(trunk).map_or(0, |trunk| trunk.max_calls);
-        limit != 0 && self.trunk_calls.get(trunk).is_some_and(|calls| *calls >= limit)
+        let limit = self.view.trunk(trunk).and_then(|it| self.view.call_limit(it, &self.config.id));
+        limit.is_some_and(|limit| self.trunk_calls.get(trunk).copied().unwrap_or(0) >= limit)
     }
 
     /// Refuses all new calls, because the process is to end.

@@ -6,7 +6,7 @@ use proto::control::{Pop, Trunk};
 use proto::id::PopId;
 use proto::profile::phone::{is_browser, is_websocket};
 
-use crate::random::splitmix;
+use crate::random::hash;
 use crate::view::View;
 
 /// With three, an account outlives a region that has two of them.
@@ -20,10 +20,8 @@ pub(crate) fn homes_of(view: &View, account: &Trunk) -> Vec<PopId> {
     };
     let named = account.pop_ids.iter().filter_map(|pop| PopId::new(pop).ok());
     let mut homes: Vec<PopId> = named.filter(|id| view.pop(id).is_some_and(takes_phones)).collect();
-    homes.sort_by_cached_key(|pop| {
-        let bytes = account.trunk_id.bytes().chain(pop.as_str().bytes());
-        Reverse(bytes.fold(0, |hash, byte| splitmix(hash ^ u64::from(byte))))
-    });
+    let start = hash(0, account.trunk_id.as_bytes());
+    homes.sort_by_cached_key(|pop| Reverse(hash(start, pop.as_str().as_bytes())));
     homes.truncate(HOMES_MAX);
     homes
 }

@@ -6,7 +6,7 @@
 //! country's numbers need not reach its emergency services. A trunk that may call only our own numbers
 //! gets only phones and apps from other routes. Lower priority first; weights share load
 //! inside a priority as RFC 2782 does. A trunk reachable from several POPs gives one candidate for
-//! each, this POP first. POPs that are cordoned or sick come last of all.
+//! each, this POP first. A site gives two, and its other members follow all trunks. POPs that are cordoned or sick come last of all.
 //!
 //! A route's policy leaves trunks out (hours, blocked destinations), orders each priority by price,
 //! puts one first for its share of the calls, and those below a floor of quality last. It never
@@ -23,6 +23,7 @@ mod permission;
 mod registrant;
 mod short;
 mod sip_names;
+mod sites;
 #[cfg(test)]
 pub(crate) mod tests;
 mod transit;
@@ -309,39 +310,52 @@ fn candidates(view: &View, ranked_trunks: &[RankedTrunk], query: Query<'_>) -> V
         Some(LeftOut::NoHost | LeftOut::NoNode | LeftOut::Transit) => false,
         Some(LeftOut::OutsideHours | LeftOut::Blocked) => query.to.short_code().is_some(),
     };
-    let mut result = Vec::new();
+    let mut result: Vec<(bool, usize, Candidate)> = Vec::new();
     for entry in ranked_trunks.iter().filter(is_tried) {
         let pops = match &entry.target {
-            Target::Trunk(trunk) => pops_of(view, trunk, query.local),
+            Target::Trunk(trunk) => ranked_pops_of(view, trunk, query.local, query.random),
             Target::App(app) => rank_nodes(view, app, query.local, query.random)
                 .into_iter()
                 .take(NODES_MAX)
+                .map(|node| (0, node))
                 .collect(),
         };
-        for pop in pops {
+        for (rank, pop) in pops {
+            let is_avoided = view.is_avoided(&pop, query.random);
             let candidate = Candidate { pop, target: entry.target.clone() };
-            if !result.contains(&candidate) {
-                result.push(candidate);
+            if !result.iter().any(|(.., other)| *other == candidate) {
+                result.push((is_avoided, rank, candidate));
             }
         }
     }
     // Whoever shall take no new calls gets them only where nobody else is.
-    result.sort_by_key(|candidate| view.is_avoided(&candidate.pop, query.random));
-    result.truncate(CANDIDATES_MAX);
-    result
+    result.sort_by_key(|(is_avoided, rank, _)| (*is_avoided, *rank >= sites::MEMBERS_FIRST));
+    // The further members of a site must not displace the backup carrier.
+    while result.len() > CANDIDATES_MAX
+        && let Some(last) =
+            result.iter().rposition(|(is_avoided, rank, _)| *is_avoided || *rank > 0)
+    {
+        result.remove(last);
+    }
+    result.into_iter().take(CANDIDATES_MAX).map(|(.., candidate)| candidate).collect()
 }
 
-/// Returns the POPs that reach a trunk, `local` first.
-pub fn pops_of(view: &View, trunk: &TrunkId, local: &PopId) -> Vec<PopId> {
-    let named = view.trunk(trunk).into_iter().flat_map(|trunk| &trunk.pop_ids);
-    let mut pops: Vec<PopId> = match view.trunk(trunk).filter(|trunk| phone::is_phone(trunk)) {
-        Some(account) => homes_of(view, account),
-        None => named.filter_map(|pop| PopId::new(pop).ok()).collect(),
+/// Returns the POPs at which a trunk is tried, `local` first. `random` chooses among the members of a site.
+pub fn pops_of(view: &View, trunk: &TrunkId, local: &PopId, random: u64) -> Vec<PopId> {
+    ranked_pops_of(view, trunk, local, random).into_iter().map(|(_, pop)| pop).collect()
+}
+
+fn ranked_pops_of(view: &View, trunk: &TrunkId, local: &PopId, random: u64) -> Vec<(usize, PopId)> {
+    let Some(trunk) = view.trunk(trunk) else { return Vec::new() };
+    let mut pops: Vec<PopId> = match phone::is_phone(trunk) {
+        true => homes_of(view, trunk),
+        false => trunk.pop_ids.iter().filter_map(|pop| PopId::new(pop).ok()).collect(),
     };
-    pops.sort_by_key(|pop| pop != local);
+    pops.sort_by_cached_key(|pop| (pop != local, !view.share_site(pop, local)));
     // Many carriers take calls only from the address that has registered.
-    if let Some(first) = view.trunk(trunk).and_then(|trunk| registrant(view, trunk)) {
-        pops.sort_by_key(|pop| *pop != first);
+    let registrant = registrant(view, trunk);
+    if let Some(first) = &registrant {
+        pops.sort_by_key(|pop| pop != first);
     }
-    pops
+    sites::spread(view, trunk, pops, registrant.as_ref().unwrap_or(local), random)
 }

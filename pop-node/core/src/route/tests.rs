@@ -307,3 +307,78 @@ fn a_sick_pop_comes_first_for_its_share_of_the_calls_only() {
         assert!((first / 5).abs_diff(percent as usize) <= 6, "{first} of 500 at {percent} %");
     }
 }
+
+const MEMBERS: [&str; 4] = ["fra1", "fra2", "fra3", "fra4"];
+
+/// The carrier `a` is at the site `fra` and then at sin1, and its backup `b` at sin1.
+fn with_site(max_calls: u32, change: impl Fn(&mut Pop)) -> View {
+    let member = |id: &str| {
+        let mut pop = Pop { pop_id: id.into(), site: "fra".into(), ..Pop::default() };
+        change(&mut pop);
+        Kind::Pop(pop)
+    };
+    let Kind::Trunk(main) = trunk("a", "192.0.2.1", &[&MEMBERS[..], &["sin1"]].concat()) else {
+        unreachable!()
+    };
+    let rest = [
+        Kind::Trunk(Trunk { max_calls, ..main }),
+        trunk("b", "192.0.2.2", &["sin1"]),
+        route("49", vec![way("a", 1, 1), way("b", 2, 1)]),
+    ];
+    view(MEMBERS.map(member).into_iter().chain(rest).collect())
+}
+
+/// Counts how often each member is tried first.
+fn shares(view: &View, local: &str) -> [usize; 4] {
+    let firsts =
+        Vec::from_iter((0..8_000).map(|call| find(view, "+4930901899", local, call).remove(0)));
+    MEMBERS.map(|id| firsts.iter().filter(|first| **first == format!("a@{id}")).count())
+}
+
+#[test]
+fn calls_from_other_pops_spread_over_the_members_of_a_site() {
+    let view = with_site(0, |_| {});
+    let even = shares(&view, "iad1");
+    assert!(even.iter().all(|calls| (1_900..=2_090).contains(calls)), "{even:?}");
+    assert_eq!(find(&view, "+4930901899", "iad1", 1)[2..4], ["a@sin1", "b@sin1"]);
+    assert_eq!(find(&view, "+4930901899", "iad1", 1).len(), 6, "the other members come last");
+    assert_eq!(shares(&view, "fra3"), [0, 0, 8_000, 0], "a member keeps its own calls");
+
+    let two_left = with_site(0, |pop| {
+        pop.expired = pop.pop_id == "fra1";
+        pop.cordoned = pop.pop_id == "fra2";
+    });
+    assert_eq!(shares(&two_left, "iad1")[..2], [0, 0]);
+    assert_eq!(shares(&with_site(1, |_| {}), "iad1"), [8_000, 0, 0, 0], "only one has a line");
+}
+
+#[test]
+fn second_members_do_not_displace_the_backup_carrier() {
+    let ids = Vec::from_iter((0..10).map(|number| format!("s{}-{number}", number / 2)));
+    let member = |id: &String| Pop { pop_id: id.clone(), site: id[..2].into(), ..Pop::default() };
+    let rest = [
+        trunk("a", "192.0.2.1", &Vec::from_iter(ids.iter().map(String::as_str))),
+        trunk("b", "192.0.2.2", &["sin1"]),
+        route("49", vec![way("a", 1, 1), way("b", 2, 1)]),
+    ];
+    let view = view(ids.iter().map(member).map(Kind::Pop).chain(rest).collect());
+    let tried = find(&view, "+4930901899", "iad1", 1);
+    let sites = Vec::from_iter(tried.iter().map(|candidate| &candidate[..4])).join(" ");
+    assert_eq!(sites, "a@s0 a@s0 a@s1 a@s1 a@s2 a@s3 a@s4 b@si");
+}
+
+#[test]
+fn the_live_members_of_a_site_divide_a_trunks_limit() {
+    let limits = |view: View| {
+        let trunk = view.trunk(&TrunkId::new("a").unwrap()).unwrap();
+        ["fra1", "fra2", "fra3", "fra4", "sin1"]
+            .map(|id| view.call_limit(trunk, &PopId::new(id).unwrap()).unwrap())
+    };
+    assert_eq!(limits(with_site(30, |_| {})), [8, 8, 7, 7, 30]);
+    assert_eq!(
+        limits(with_site(30, |pop| pop.fenced = pop.pop_id == "fra1"))[1..],
+        [10, 10, 10, 30]
+    );
+    assert_eq!(limits(with_site(2, |_| {})), [1, 1, 0, 0, 2]);
+    assert_eq!(limits(with_site(30, |pop| pop.site.clear())), [30; 5]);
+}

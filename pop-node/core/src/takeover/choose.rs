@@ -1,4 +1,5 @@
-//! Chooses the guardians of a half: the POP of the other half, and one that shares a region with neither.
+//! Chooses the guardians of a half: the POP of the other half, and one that shares a region with neither,
+//! or else no site.
 //!
 //! If the half's trunk does not list the POP of the other half, a POP that it lists comes first, since a
 //! carrier may refuse any other address. The POP's heir, if any, precedes them all: only it can continue
@@ -11,8 +12,8 @@ use proto::control::Pop;
 use proto::id::{CallId, Epoch, PopId, TrunkId};
 
 use super::Accepted;
-use super::movability::{lacks_tls, lacks_webrtc};
-use crate::random::splitmix;
+use super::movability::{cannot_read, lacks_tls, lacks_webrtc};
+use crate::random::hash;
 use crate::view::View;
 
 /// A POP that has no half of the call.
@@ -24,9 +25,13 @@ struct GuardianCandidate<'a> {
     near: bool,
     /// It is in the region of this POP.
     home: bool,
+    /// It is a member of a site of the call, and may be lost with it.
+    in_site: bool,
+    /// Both halves are at one site, and it could not take one with a TLS trunk.
+    lacks_tls: bool,
     /// A carrier of the halves here is known not to accept it.
     ruled_out: bool,
-    /// Number of carriers of the halves here that may not accept it: see [`count_unlisting_trunks`].
+    /// Number of carriers of the halves here whose trunks do not name it, and that may refuse its address.
     unlisting: usize,
     /// With rendezvous hashing, when a POP comes or goes, only its own share of the calls changes hands.
     score: Reverse<u64>,
@@ -72,7 +77,7 @@ pub(super) fn guardians(
 ) -> Vec<(PopId, Epoch)> {
     let mut others = others(view, own, peer, trunks, call);
     let can_read = |pop: &PopId| !trunks.iter().any(|trunk| lacks_webrtc(view, trunk, pop));
-    others.retain(|other| (other.home || !at_home) && can_read(other.id));
+    others.retain(|other| other.home || !at_home);
     let heir = heir.filter(|heir| !at_home || share_region(view, own, heir));
     let heir = heir.filter(|heir| *heir != own && stays(view, heir) && can_read(heir));
     let heir = heir.filter(|heir| !trunks.iter().any(|trunk| lacks_tls(view, trunk, heir)));
@@ -100,12 +105,13 @@ fn between<'a>(
         // There is no falling back on the peer, so this one has to outlive our region, too.
         Accepted::No => {
             let possible = others.iter().filter(|other| !other.ruled_out);
-            possible.min_by_key(|other| (other.unlisting, other.leaves, other.home, other.score))
+            possible.min_by_key(|it| (it.unlisting, it.leaves, it.home, it.in_site, it.score))
         }
     };
     let first = heir.or(named.map(|other| other.id)).filter(|id| *id != peer);
     // What takes one region away leaves the call. It is the same for both halves, whatever their trunks.
-    let last = others.iter().min_by_key(|other| (other.leaves, other.near, other.score));
+    let last =
+        others.iter().min_by_key(|it| (it.leaves, it.near, it.in_site, it.lacks_tls, it.score));
     let last = last.map(|other| other.id).filter(|id| Some(*id) != first);
     [first, Some(peer), last].into_iter().flatten().collect()
 }
@@ -119,11 +125,12 @@ fn local<'a>(others: &[GuardianCandidate<'a>], heir: Option<&'a PopId>) -> Vec<&
     let first = heir.or(first.map(|other| other.id));
     let rest = others.iter().filter(|other| Some(other.id) != first);
     let second = rest.min_by_key(|other| {
-        (other.ruled_out, other.leaves, other.near, other.unlisting, other.score)
+        (other.ruled_out, other.leaves, other.near, other.in_site, other.unlisting, other.score)
     });
     first.into_iter().chain(second.map(|other| other.id)).collect()
 }
 
+/// Leaves out the POPs that cannot read the capsule.
 fn others<'a>(
     view: &'a View,
     own: &PopId,
@@ -131,34 +138,42 @@ fn others<'a>(
     trunks: &[TrunkId],
     call: CallId,
 ) -> Vec<GuardianCandidate<'a>> {
-    let ends = [Some(own), peer].into_iter().flatten();
-    let regions: Vec<&str> =
-        ends.map(|id| view.pop(id).map_or("", |pop| pop.region.as_str())).collect();
-    let others = view.pops().filter(|(id, pop)| *id != own && Some(*id) != peer && !pop.fenced);
-    let other = |(id, pop): (&'a PopId, &'a Pop)| GuardianCandidate {
-        id,
-        leaves: pop.expired || pop.cordoned || pop.is_unfit(),
-        near: regions.contains(&pop.region.as_str()),
-        home: regions.first() == Some(&pop.region.as_str()),
-        ruled_out: Accepted::by_all(view, trunks, id) == Accepted::No,
-        unlisting: count_unlisting_trunks(view, trunks, id),
-        score: Reverse(score(call, id)),
+    let ends = [Some(own), peer].map(|id| id.and_then(|id| view.pop(id)));
+    let trunks = Vec::from_iter(trunks.iter().map(|id| view.trunk(id)));
+    let is_near = |end: &Option<&Pop>, pop: &Pop| end.is_some_and(|end| end.region == pop.region);
+    let is_one_site = matches!(ends, [Some(own), Some(peer)] if own.site_key() == peer.site_key());
+    let call = hash(0, &call.0);
+    let others = view.pops().filter(|(id, pop)| {
+        *id != own
+            && Some(*id) != peer
+            && !pop.fenced
+            && !trunks.iter().flatten().any(|trunk| cannot_read(trunk, pop))
+    });
+    let other = |(id, pop): (&'a PopId, &'a Pop)| {
+        let by = |trunk: &Option<_>| {
+            trunk.map_or(Accepted::Unknown, |it| Accepted::of(it, id, Some(pop)))
+        };
+        let (ruled_out, unlisting) =
+            trunks.iter().map(by).fold((false, 0), |(is_out, count), it| {
+                (is_out || it == Accepted::No, count + usize::from(it != Accepted::Yes))
+            });
+        GuardianCandidate {
+            id,
+            leaves: pop.expired || pop.cordoned || pop.is_unfit(),
+            near: ends.iter().any(|end| is_near(end, pop)),
+            home: is_near(&ends[0], pop),
+            in_site: ends.iter().flatten().any(|end| end.site_key() == pop.site_key()),
+            lacks_tls: is_one_site && !proto::profile::tls::is_spoken_by(pop),
+            ruled_out,
+            unlisting,
+            score: Reverse(hash(call, id.as_str().as_bytes())),
+        }
     };
     others.map(other).collect()
 }
 
-/// Counts the trunks that do not name this POP: their carriers may refuse its address.
-fn count_unlisting_trunks(view: &View, trunks: &[TrunkId], pop: &PopId) -> usize {
-    trunks.iter().filter(|trunk| Accepted::by(view, trunk, pop) != Accepted::Yes).count()
-}
-
 fn stays(view: &View, id: &PopId) -> bool {
     view.pop(id).is_some_and(|pop| !(pop.fenced || pop.expired || pop.cordoned))
-}
-
-fn score(call: CallId, pop: &PopId) -> u64 {
-    let bytes = call.0.iter().copied().chain(pop.as_str().bytes());
-    bytes.fold(0, |hash, byte| splitmix(hash ^ u64::from(byte)))
 }
 
 #[cfg(test)]
@@ -248,6 +263,18 @@ mod tests {
         assert!(!chosen(&view(MESH, "fra2"), None, 1).contains(&"fra2".to_owned()));
         assert_eq!(chosen(&view(&MESH[..1], ""), None, 1), [""; 0]);
         assert_eq!(chosen(&view(&MESH[..2], ""), None, 1), ["fra2"]);
+    }
+
+    #[test]
+    fn in_a_single_region_the_last_guardian_is_at_another_site() {
+        let mesh = ["fra1", "fra2", "fra3", "fra4", "ams1", "ams2", "lon1"].map(|id| (id, "eu"));
+        let view = with(&mesh, |pop| pop.site = pop.pop_id[..3].to_owned());
+        for call in 0..50 {
+            for peer in [None, Some("fra2")] {
+                assert!(!chosen(&view, peer, call)[1].starts_with("fra"));
+            }
+            assert_eq!(chosen(&view, Some("ams1"), call), ["ams1", "lon1"]);
+        }
     }
 
     #[test]

@@ -102,7 +102,7 @@ impl Takeover<'_> {
     /// local call when its first half is declined.
     pub(super) fn is_next_guardian_old(&self, restored: &RestoredHalf) -> bool {
         let next = self.guardians_after_us(restored).next();
-        next.is_some_and(|pop| super::movability::is_old(&self.resources.view, pop))
+        next.and_then(|pop| self.resources.view.pop(pop)).is_some_and(super::movability::is_old)
     }
 
     /// Ends a half that no guardian has room for, and the other half of its call.

@@ -171,11 +171,11 @@ impl Takeover<'_> {
         settled.into_iter().for_each(|name| self.export_ended(name));
     }
 
-    /// A POP that most others reach is not fenced, whatever has become of the control plane.
+    /// A POP that most sites reach is not fenced, whatever has become of the control plane.
     fn reaches_majority(&self) -> bool {
         let resources = &self.resources;
-        let pops = || resources.view.pops().filter(|(_, pop)| !pop.fenced).map(|(id, _)| id);
-        let is_reached = |id: &&PopId| resources.reaches(id) && !resources.unseen_pops.contains(id);
-        2 * pops().filter(is_reached).count() > pops().count()
+        let pops = resources.view.pops().filter(|(_, pop)| !pop.fenced);
+        let is_reached = |id| resources.reaches(id) && !resources.unseen_pops.contains(id);
+        proto::site::has_majority(pops.map(|(id, pop)| (pop.site_key(), is_reached(id))))
     }
 }

@@ -338,7 +338,7 @@ impl TakeoverState {
 fn hash_of(view: &View, own: &PopId) -> u64 {
     let mut hasher = DefaultHasher::new();
     for (id, pop) in view.pops() {
-        (id.as_str(), &pop.region, pop.epoch).hash(&mut hasher);
+        (id.as_str(), &pop.region, &pop.site, pop.epoch).hash(&mut hasher);
         (pop.expired, pop.fenced, pop.cordoned).hash(&mut hasher);
         // A POP that falls sick has no time to send all its capsules anew.
         (id != own && pop.is_unfit()).hash(&mut hasher);

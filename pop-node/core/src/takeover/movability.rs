@@ -3,6 +3,7 @@
 use std::fmt;
 
 use pop_sip::sip::Status;
+use proto::control::{Pop, Trunk};
 use proto::id::{PopId, TrunkId};
 use proto::profile::failover::follows_reinvite;
 use proto::time::Instant;
@@ -30,12 +31,15 @@ pub enum Accepted {
 
 impl Accepted {
     pub(super) fn by(view: &View, trunk: &TrunkId, pop: &PopId) -> Self {
-        if lacks_tls(view, trunk, pop) || lacks_webrtc(view, trunk, pop) {
-            return Self::No;
-        }
-        let Some(trunk) = view.trunk(trunk) else { return Self::Unknown };
-        let mut named = trunk.pop_ids.iter().chain(&trunk.accepted_pop_ids);
-        if named.any(|id| id == pop.as_str() || id == "*") {
+        view.trunk(trunk).map_or(Self::Unknown, |trunk| Self::of(trunk, pop, view.pop(pop)))
+    }
+
+    /// Does what [`Self::by`] does, without its lookups.
+    pub(super) fn of(trunk: &Trunk, id: &PopId, pop: Option<&Pop>) -> Self {
+        let mut named = trunk.accepted_pop_ids.iter().chain(&trunk.pop_ids);
+        if pop.is_some_and(|pop| needs_tls_of(trunk, pop) || cannot_read(trunk, pop)) {
+            Self::No
+        } else if named.any(|named| named == id.as_str() || named == "*") {
             Self::Yes
         } else if trunk.accepted_pop_ids.is_empty() {
             Self::Unknown
@@ -58,22 +62,28 @@ impl Calls {
 }
 
 /// Returns whether the trunk needs TLS and the POP does not speak it. A phone brings its own connection.
+fn needs_tls_of(trunk: &Trunk, pop: &Pop) -> bool {
+    trunk.transport() == proto::control::Transport::Tls
+        && !proto::profile::phone::is_phone(trunk)
+        && !proto::profile::tls::is_spoken_by(pop)
+}
+
 pub(super) fn lacks_tls(view: &View, trunk: &TrunkId, pop: &PopId) -> bool {
-    view.trunk(trunk).is_some_and(|trunk| {
-        trunk.transport() == proto::control::Transport::Tls
-            && !proto::profile::phone::is_phone(trunk)
-    }) && view.pop(pop).is_some_and(|pop| !proto::profile::tls::is_spoken_by(pop))
+    view.trunk(trunk).zip(view.pop(pop)).is_some_and(|(trunk, pop)| needs_tls_of(trunk, pop))
 }
 
 /// Returns whether the POP runs 0.1 or 0.2.
-pub(super) fn is_old(view: &View, pop: &PopId) -> bool {
-    view.pop(pop)
-        .is_some_and(|pop| pop.version.starts_with("0.1.") || pop.version.starts_with("0.2."))
+pub(super) fn is_old(pop: &Pop) -> bool {
+    pop.version.starts_with("0.1.") || pop.version.starts_with("0.2.")
 }
 
 /// Returns whether the trunk is one of browsers, whose capsules the POP cannot read.
+pub(super) fn cannot_read(trunk: &Trunk, pop: &Pop) -> bool {
+    is_old(pop) && proto::profile::phone::is_browser(trunk)
+}
+
 pub(super) fn lacks_webrtc(view: &View, trunk: &TrunkId, pop: &PopId) -> bool {
-    view.trunk(trunk).is_some_and(proto::profile::phone::is_browser) && is_old(view, pop)
+    view.trunk(trunk).zip(view.pop(pop)).is_some_and(|(trunk, pop)| cannot_read(trunk, pop))
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

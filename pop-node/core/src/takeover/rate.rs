@@ -2,7 +2,8 @@
 //!
 //! POPs that re-INVITE a trunk's peers tell all others, and share its rate equally. Until it can have heard
 //! from them, a POP assumes that all do. Nobody waits for an answer, so a partition can exceed the rate, and
-//! the carrier's 503 then corrects that. Each waiting key is of a half, which bounds the queues.
+//! the carrier's 503 then corrects that. Without such a rate, the members of a site share `takeover_rate` in the
+//! same way. Each waiting key is of a half, which bounds the queues.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,6 +12,7 @@ use proto::call::guard_message::Kind as GuardKind;
 use proto::call::{GuardMessage, RateInUse};
 use proto::id::{PopId, TrunkId};
 use proto::profile::failover::reinvite_rate;
+use proto::profile::phone::is_phone;
 use proto::time::{Duration, Instant, earlier};
 
 use super::Takeover;
@@ -86,9 +88,9 @@ struct TrunkRate {
 impl TrunkRate {
     fn charge(&mut self, trunk: &TrunkId, resources: &Resources, now: Instant) {
         let own_rate = f64::from(resources.config.limits.takeover_rate.max(1));
-        let rate = match mesh_rate(resources, trunk) {
+        let rate = match shared_rate(resources, trunk) {
             Some(rate) if now.since(self.busy_since) < ANNOUNCEMENT_TTL => {
-                rate / (other_pops(resources).count() + 1) as f64
+                rate / (sharers(resources, trunk).count() + 1) as f64
             }
             Some(rate) => {
                 self.others.retain(|_, at| now.since(*at) < ANNOUNCEMENT_TTL);
@@ -107,6 +109,22 @@ impl TrunkRate {
 /// Returns the re-INVITEs a second that all POPs together may send, if the trunk limits them.
 pub(super) fn mesh_rate(resources: &Resources, trunk: &TrunkId) -> Option<f64> {
     reinvite_rate(resources.view.trunk(trunk)?)
+}
+
+/// Returns the rate of the mesh, or else that of this POP's site.
+fn shared_rate(resources: &Resources, trunk: &TrunkId) -> Option<f64> {
+    mesh_rate(resources, trunk).or_else(|| {
+        let is_carrier = !is_phone(resources.view.trunk(trunk)?);
+        let is_member = resources.view.other_members(&resources.config.id).next().is_some();
+        (is_carrier && is_member).then(|| resources.config.limits.takeover_rate.max(1).into())
+    })
+}
+
+/// Returns the other POPs that may use that rate.
+fn sharers<'a>(resources: &'a Resources, trunk: &TrunkId) -> impl Iterator<Item = &'a PopId> {
+    let is_of_mesh = mesh_rate(resources, trunk).is_some();
+    let Resources { view, config, .. } = resources;
+    other_pops(resources).filter(move |pop| is_of_mesh || view.share_site(pop, &config.id))
 }
 
 fn other_pops(resources: &Resources) -> impl Iterator<Item = &PopId> {
@@ -150,7 +168,7 @@ impl Rates {
         resources: &Resources,
         now: Instant,
     ) -> bool {
-        let is_shared = mesh_rate(resources, trunk).is_some();
+        let is_shared = shared_rate(resources, trunk).is_some();
         let is_released = self.released.take_if(|released| *released == key).is_some();
         if !is_shared && !self.trunks.contains_key(trunk) {
             return true;
@@ -167,8 +185,8 @@ impl Rates {
         {
             rate.busy_since = now;
             // All POPs begin at the same moment, so they take turns.
-            let rank = other_pops(resources).filter(|pop| **pop < resources.config.id).count();
-            let delay = mesh_rate(resources, trunk).map_or(0.0, |rate| rank as f64 / rate);
+            let rank = sharers(resources, trunk).filter(|pop| **pop < resources.config.id).count();
+            let delay = shared_rate(resources, trunk).map_or(0.0, |rate| rank as f64 / rate);
             rate.next = rate.next.max(now + Duration::from_secs_f64(delay));
         }
         if is_released || is_first && rate.next <= now {
@@ -238,10 +256,13 @@ impl Takeover<'_> {
         rates.announce_at = now + ANNOUNCE_INTERVAL;
         let mut trunks = std::mem::take(&mut rates.used);
         trunks.extend(rates.due.iter().map(|(_, trunk)| trunk.clone()));
-        trunks.retain(|trunk| mesh_rate(self.resources, trunk).is_some());
-        let trunks = Vec::from_iter(trunks.iter().map(|trunk| trunk.as_str().to_owned()));
+        trunks.retain(|trunk| shared_rate(self.resources, trunk).is_some());
         let pops = other_pops(self.resources).filter(|pop| self.resources.reaches(pop));
         for pop in Vec::from_iter(pops.cloned()) {
+            let is_member = self.resources.view.share_site(&pop, &self.resources.config.id);
+            let shared =
+                trunks.iter().filter(|it| is_member || mesh_rate(self.resources, it).is_some());
+            let trunks = Vec::from_iter(shared.map(|trunk| trunk.as_str().to_owned()));
             for trunk_ids in trunks.chunks(TRUNKS_PER_ANNOUNCEMENT) {
                 let stream = self.resources.open_guard_stream(pop.clone());
                 let kind = Some(GuardKind::RateInUse(RateInUse { trunk_ids: trunk_ids.to_vec() }));
@@ -257,9 +278,18 @@ impl Takeover<'_> {
         self.guard.rates.trunk(trunk, now).next = until;
     }
 
+    /// Sends a re-INVITE if that needs no waiting.
+    #[cfg(test)]
+    pub(crate) fn use_rate(&mut self, trunk: &TrunkId, now: Instant) -> bool {
+        let key = *self.calls.iter().next().expect("a call").0;
+        let rates = &mut self.guard.rates;
+        rates.released = Some(key);
+        rates.trunk(trunk, now).next <= now && rates.admit(key, trunk, false, self.resources, now)
+    }
+
     pub(crate) fn handle_rate_in_use(&mut self, pop: &PopId, message: &RateInUse, now: Instant) {
         let trunks = message.trunk_ids.iter().filter_map(|id| TrunkId::new(id).ok());
-        for trunk in trunks.filter(|trunk| mesh_rate(self.resources, trunk).is_some()) {
+        for trunk in trunks.filter(|trunk| shared_rate(self.resources, trunk).is_some()) {
             self.guard.rates.trunk(&trunk, now).others.insert(pop.clone(), now);
         }
     }

@@ -20,6 +20,7 @@ mod prices;
 mod programs;
 mod revoked_users;
 mod screenings;
+mod sites;
 
 use std::collections::{BTreeMap, BTreeSet};
 

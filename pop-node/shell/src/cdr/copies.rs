@@ -1,4 +1,4 @@
-//! A second copy of each billed record, on the disk of the nearest other POP.
+//! A second copy of each billed record, on the disk of the nearest POP at another site.
 //!
 //! A batch has a one-way QUIC stream of its own: four bytes of length, then the lines. The receiver
 //! answers by stopping the stream with [`STORED`] once they are synced. Copies do not pass our own disk,
@@ -34,8 +34,26 @@ const OWN_DISK_TIMEOUT: Duration = Duration::from_secs(3);
 /// A POP that failed to take a batch is not asked for this long.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(5);
 
-/// The other POPs, and whether each is in our region.
-type Pops = BTreeMap<PopId, bool>;
+/// Where another POP is, the best place for a copy first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Place {
+    OwnRegion,
+    OtherRegion,
+    /// It may share our host.
+    OwnSite,
+}
+
+type Pops = BTreeMap<PopId, Place>;
+
+fn places(view: &View, own: &PopId) -> Pops {
+    let region = view.pop(own).map(|pop| &pop.region);
+    let place = |id, pop: &proto::control::Pop| match Some(&pop.region) == region {
+        true if view.share_site(own, id) => Place::OwnSite,
+        true => Place::OwnRegion,
+        false => Place::OtherRegion,
+    };
+    view.pops().filter(|(id, _)| *id != own).map(|(id, pop)| (id.clone(), place(id, pop))).collect()
+}
 
 pub struct PendingCopy {
     call: CallId,
@@ -115,11 +133,7 @@ impl Copies {
     }
 
     pub fn follow(&self, view: &View, own: &PopId) {
-        let region = view.pop(own).map(|pop| &pop.region);
-        let others = view.pops().filter(|(id, _)| *id != own);
-        self.pops.send_replace(
-            others.map(|(id, pop)| (id.clone(), Some(&pop.region) == region)).collect(),
-        );
+        self.pops.send_replace(places(view, own));
     }
 
     pub fn send(&self, copy: PendingCopy) {
@@ -213,18 +227,17 @@ impl Sender {
         }
     }
 
-    /// Picks the nearest reachable POP, one of our region if there is any.
+    /// Picks the nearest reachable POP in the best place.
     fn choose(&mut self) -> Option<(PopId, Connection)> {
         self.shunned.retain(|_, since| since.elapsed() < FAILURE_BACKOFF);
         let pops = self.pops.borrow();
-        let allowed = pops.iter().filter(|(pop, is_home)| {
-            (**is_home || !self.residency) && !self.shunned.contains_key(*pop)
+        let allowed = pops.iter().filter(|(pop, place)| {
+            (**place != Place::OtherRegion || !self.residency) && !self.shunned.contains_key(*pop)
         });
-        let linked = allowed.filter_map(|(pop, is_home)| {
-            Some((pop, *is_home, self.links.connection_for_copies(pop)?))
-        });
+        let linked = allowed
+            .filter_map(|(pop, place)| Some((pop, *place, self.links.connection_for_copies(pop)?)));
         let (pop, _, connection) =
-            linked.min_by_key(|(_, is_home, connection)| (!*is_home, connection.rtt()))?;
+            linked.min_by_key(|(_, place, connection)| (*place, connection.rtt()))?;
         Some((pop.clone(), connection))
     }
 

@@ -103,6 +103,7 @@ pub(super) struct Pop {
     pub(super) residency: bool,
     pub(super) location: Option<Location>,
     pub(super) web_url: Option<String>,
+    pub(super) site: Option<String>,
 }
 
 #[derive(Deserialize)]

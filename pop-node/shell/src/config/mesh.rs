@@ -26,6 +26,16 @@ pub(super) fn pop_id(id: &str) -> Result<PopId, ConfigError> {
     })
 }
 
+pub(super) fn site(pop: &Pop) -> Result<String, ConfigError> {
+    let Some(site) = &pop.site else { return Ok(String::new()) };
+    PopId::new(site).map(|_| site.clone()).map_err(|e| ConfigError::Value {
+        table: "pop",
+        key: "site",
+        problem: e.to_string(),
+        fix: "write the name that all members of the site share, such as \"fra\"",
+    })
+}
+
 pub(super) fn location(pop: &Pop) -> Result<Option<Location>, ConfigError> {
     let Some(at) = &pop.location else { return Ok(None) };
     let fix = "write it as { city = \"Frankfurt\", latitude = 50.11, longitude = 8.68 }";

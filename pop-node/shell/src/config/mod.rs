@@ -27,7 +27,9 @@ pub use apps::Apps;
 pub use callers::{ReputationConfig, StirConfig};
 use file::{File, NodeFile};
 use media::{media_addresses, media_dscp, media_ports, media_threads, opus_complexity};
-use mesh::{advertise, endpoints, heir, heritage, label, location, pop_id, upstreams, web_url};
+use mesh::{
+    advertise, endpoints, heir, heritage, label, location, pop_id, site, upstreams, web_url,
+};
 pub use phones::Phones;
 use pop_core::pop::{Advertise, InheritedAddresses, MediaAddresses};
 use pop_sip::sip::Transport;
@@ -132,6 +134,8 @@ pub struct Config {
     pub location: Option<proto::control::Location>,
     /// The origin at which browsers reach this host's proxy, or empty.
     pub web_url: String,
+    /// Empty if the POP is a site of its own.
+    pub site: String,
     /// `[pop] data_dir` holds the view copy and CDRs.
     pub data_dir: PathBuf,
     /// `[pop] heir` is the POP that has our addresses when we are lost.
@@ -251,6 +255,7 @@ impl Config {
             residency: file.pop.residency,
             location: found.ok(location(&file.pop)).flatten(),
             web_url: found.ok(web_url(&file.pop)).unwrap_or_default(),
+            site: found.ok(site(&file.pop)).unwrap_or_default(),
             heir: found.ok(heir(&file.pop)).flatten(),
             inherit: file.inherit.iter().filter_map(|one| found.ok(heritage(one))).collect(),
             region: region.unwrap_or_default(),
@@ -267,7 +272,8 @@ impl Config {
             media_ports: found.ok(media_ports(&file.media)).unwrap_or(1024..=u16::MAX),
             media_shared: file.media.shared_port.is_some(),
             media_threads: found.ok(media_threads(file.media.threads)).unwrap_or(1),
-            media_pinned: file.media.threads.is_some(),
+            // Members on one host would all take the same cores.
+            media_pinned: file.media.threads.is_some() && file.pop.site.is_none(),
             media_dscp: found.ok(media_dscp(file.media.dscp)).unwrap_or_default(),
             overlay_listen: listen.unwrap_or_default(),
             overlay_advertise: advertised.unwrap_or_default(),

@@ -1,4 +1,4 @@
-//! Publishes `[pop] location`, and a `web_url` that the registration could not store.
+//! Publishes `[pop] location`, and a `web_url` or `site` that the registration could not store.
 //!
 //! A location needs a feature level that a mesh may not have yet, and calls must not wait for that. So it is
 //! not part of the registration, but a second request that changes nothing else.
@@ -15,6 +15,7 @@ use super::{REQUEST_TIMEOUT, Shared};
 
 pub(super) const LOCATION_LEVEL: u32 = 10;
 pub(super) const WEB_URL_LEVEL: u32 = 11;
+pub(super) const SITE_LEVEL: u32 = 11;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns once the location of `pop` is stored for its epoch, at feature level `level` or above.

@@ -370,14 +370,15 @@ impl Register {
         let _ = self.events.send(Event::Fenced).await;
     }
 
-    /// Corrects the location that the mesh has kept from the previous registration, and adds a `web_url` that
-    /// its feature level was too low for.
+    /// Corrects the location that the mesh has kept from the previous registration, and adds a `web_url` or `site`
+    /// that its feature level was too low for.
     async fn locate(&self, registered: &Pop) -> std::convert::Infallible {
         let location = Some(self.pop.location.clone().unwrap_or_default());
         let pop = Pop { epoch: registered.epoch, location, ..self.pop.clone() };
         for (level, is_missing) in [
             (location::LOCATION_LEVEL, registered.location != self.pop.location),
             (location::WEB_URL_LEVEL, registered.web_url != self.pop.web_url),
+            (location::SITE_LEVEL, registered.site != self.pop.site),
         ] {
             if is_missing {
                 let request_id = hex(&self.credentials.random::<16>());

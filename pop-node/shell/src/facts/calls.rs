@@ -49,7 +49,7 @@ pub(super) fn gather(pop: &Pop, from: Instant, only: Option<CallId>, now: Instan
     }
     add_standing(&mut trunks, pop, from, now);
     let known = trunks.into_iter().filter_map(|(id, facts)| {
-        let limit = pop.view().trunk(&id)?.max_calls;
+        let limit = pop.view().call_limit(pop.view().trunk(&id)?, pop.id()).unwrap_or(0);
         let is_meant = only.is_none() || facts.calls + facts.attempts + facts.examined > 0;
         is_meant.then(|| (id.to_string(), TrunkFacts { limit, ..facts }))
     });

@@ -2,6 +2,7 @@
 
 mod caps;
 mod flood;
+mod members;
 mod quota;
 mod starved;
 mod talk;
@@ -10,7 +11,7 @@ use anyhow::{Result, bail};
 
 use super::Table;
 
-const GROUPS: &[&str] = &["starved", "overload", "junk", "caps"];
+const GROUPS: &[&str] = &["starved", "overload", "junk", "caps", "members"];
 
 pub(super) async fn run(arguments: &[String]) -> Result<Table> {
     let quick = arguments.iter().any(|argument| argument == "--quick");
@@ -27,6 +28,7 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
                 caps::run(&mut table, quick);
                 Ok(())
             }
+            "members" => members::run(&mut table, quick).await,
             "overload" => flood::overload(&mut table, quick).await,
             _ => flood::junk(&mut table, quick).await,
         };

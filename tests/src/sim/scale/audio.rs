@@ -11,7 +11,7 @@ use proto::id::LegId;
 use proto::time::{Duration, Instant};
 
 use super::carriers::Phase;
-use super::{World, address, delay, pop_id, site_at, site_of};
+use super::{World, address, delay, number_at, number_of, pop_id};
 
 const PTIME: Duration = Duration::from_millis(20);
 /// The media port of all calls outside the sample.
@@ -40,8 +40,8 @@ pub(super) struct SampledMedia {
 }
 
 impl SampledMedia {
-    pub(super) fn new(site: usize, seed: u64) -> Self {
-        let config = crate::sim::pop::media_config(&pop_id(site), seed);
+    pub(super) fn new(index: usize, seed: u64) -> Self {
+        let config = crate::sim::pop::media_config(&pop_id(index), seed);
         let config = pop_media::media::MediaConfig { flush_delay: Duration::ZERO, ..config };
         let media = Media::new(config, Instant::ZERO).with_shared_port();
         Self { media, sampled: BTreeSet::new(), undecided: BTreeMap::new() }
@@ -92,7 +92,7 @@ impl World {
 
     pub(super) fn handle_audio(&mut self, event: Event) {
         let now = self.now;
-        let site = match event {
+        let index = match event {
             Event::Speak(call) => return self.speak(call),
             Event::Rtp { pop, source, mut packet } if !self.is_lost(pop) => {
                 let verdict =
@@ -108,13 +108,13 @@ impl World {
             }
             Event::Rtp { .. } | Event::Datagram { .. } => return,
         };
-        while let Some(transmit) = self.nodes[site].media.media.poll_transmit() {
+        while let Some(transmit) = self.nodes[index].media.media.poll_transmit() {
             match transmit {
-                MediaTransmit::Rtp { dst, .. } => self.hear(site, dst),
+                MediaTransmit::Rtp { dst, .. } => self.hear(index, dst),
                 MediaTransmit::Datagram { peer, bytes, .. } => {
-                    let to = site_of(&peer);
-                    let event = Event::Datagram { from: site, to, bytes };
-                    self.events.push(now + delay(site, to), super::Event::Audio(event));
+                    let to = number_of(&peer);
+                    let event = Event::Datagram { from: index, to, bytes };
+                    self.events.push(now + delay(index, to), super::Event::Audio(event));
                 }
                 MediaTransmit::Rtcp { .. } => {}
             }
@@ -157,7 +157,7 @@ impl World {
         let number = u32::from(destination.port() - FIRST_PORT);
         let end = (number / 4 * self.scenario.audio_stride, number % 4 == 2);
         if let Some(since) = self.report.unheard.remove(&end) {
-            let at = self.now + delay(pop, site_at(destination));
+            let at = self.now + delay(pop, number_at(destination));
             self.report.audio_delays.push(at.since(since));
         }
     }

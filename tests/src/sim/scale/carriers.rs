@@ -8,7 +8,7 @@ use pop_core::call::{Cdr, CdrRole, EndCause};
 use proto::time::{Duration, Instant};
 
 use super::sip::{self, End, Message, Request};
-use super::{AFTER_LOSS, POPS, World, audio, delay, node};
+use super::{AFTER_LOSS, SITES, Scenario, World, audio, delay, node};
 
 const RING: Duration = Duration::from_secs(2);
 /// A caller's carrier then tries another POP, and takes a silent one out of service.
@@ -24,6 +24,7 @@ const SILENCE_TIMEOUT_MIN: Duration = Duration::from_secs(15);
 const BURST: Duration = Duration::from_millis(200);
 /// Slightly more is offered, so that chance does not keep the peak below the demand.
 const OVERSUBSCRIPTION: f64 = 1.005;
+pub(super) const ENDED_IN_GAP: &str = "reached its end while it waited";
 const GAVE_UP: &str = "a party gave up";
 const TIMED_OUT: &str = "the carrier's media timeout";
 
@@ -87,16 +88,18 @@ pub(super) struct Carriers {
     rng: Rng,
     pub(super) calls: Vec<Call>,
     pub(super) talking: usize,
-    limits: [RateLimit; POPS],
-    is_down: [bool; POPS],
+    limits: [RateLimit; SITES],
+    /// By POP.
+    is_down: Vec<bool>,
     /// Callees' dialogs that a later INVITE has replaced. Their retransmissions are not new calls.
     replaced: BTreeSet<Box<str>>,
 }
 
 impl Carriers {
-    pub(super) fn new(seed: u64) -> Self {
-        let rng = Rng::split(seed, "carriers");
-        let (limits, is_down, replaced) = <_>::default();
+    pub(super) fn new(scenario: &Scenario) -> Self {
+        let rng = Rng::split(scenario.seed, "carriers");
+        let is_down = vec![false; scenario.pops()];
+        let (limits, replaced) = <_>::default();
         Self { rng, calls: Vec::new(), talking: 0, limits, is_down, replaced }
     }
 
@@ -105,9 +108,10 @@ impl Carriers {
         (leg.attempt == end.attempt).then_some(leg)
     }
 
-    fn any_site_but(&mut self, other: usize) -> usize {
-        let mut sites = std::iter::repeat_with(|| self.rng.below(POPS as u64) as usize);
-        sites.find(|site| !self.is_down[*site] && *site != other).unwrap_or(0)
+    fn any_pop_outside(&mut self, site: usize) -> usize {
+        let mut pops =
+            std::iter::repeat_with(|| self.rng.below(self.is_down.len() as u64) as usize);
+        pops.find(|pop| !self.is_down[*pop] && pop % SITES != site).unwrap_or(0)
     }
 }
 
@@ -155,7 +159,7 @@ impl World {
         self.carriers.calls.push(Call {
             legs: <_>::default(),
             phase: Phase::Calling,
-            destination: self.carriers.rng.below(POPS as u64) as u8,
+            destination: self.carriers.rng.below(SITES as u64) as u8,
             began: self.now,
             was_answered: false,
             is_dropped: false,
@@ -169,17 +173,19 @@ impl World {
     fn invite(&mut self, call: u32, failed: Option<usize>) {
         let destination = usize::from(self.carriers.calls[call as usize].destination);
         let is_local = self.carriers.rng.next_f64() >= self.scenario.demand.across_pops;
-        let site = if is_local && failed.is_none() && !self.carriers.is_down[destination] {
-            destination
+        let member = destination + SITES * (call as usize % self.scenario.members);
+        let pop = if is_local && failed.is_none() && !self.carriers.is_down[member] {
+            member
         } else {
-            self.carriers.any_site_but(failed.unwrap_or(destination))
+            self.carriers.any_pop_outside(failed.unwrap_or(destination) % SITES)
         };
+        let site = pop % SITES;
         let state = &mut self.carriers.calls[call as usize];
         let attempt = state.legs[0].attempt + 1;
         state.phase = Phase::Calling;
-        state.legs[0] = Leg { carrier: site as u8, pop: site as u8, attempt, ..Leg::default() };
+        state.legs[0] = Leg { carrier: site as u8, pop: pop as u8, attempt, ..Leg::default() };
         let end = End { call, is_callee: false, attempt };
-        self.request(end, "INVITE", "INVITE", "", Hop { carrier: site, pop: site });
+        self.request(end, "INVITE", "INVITE", "", Hop { carrier: site, pop });
         self.later(FIRST_RESPONSE_TIMEOUT, Event::NoResponse(end));
     }
 
@@ -258,7 +264,7 @@ impl World {
         self.carriers.talking += 1;
         self.report.peak_calls = self.report.peak_calls.max(self.carriers.talking);
         let hold = self.scenario.demand.hold.mul_f64(0.9 + 0.2 * self.carriers.rng.next_f64());
-        self.later(hold, Event::HangUp(call, "reached its end while it waited"));
+        self.later(hold, Event::HangUp(call, ENDED_IN_GAP));
         self.begin_audio(call);
         self.check_silence(call);
     }

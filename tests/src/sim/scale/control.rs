@@ -3,16 +3,17 @@
 use bytes::Bytes;
 use control_core::liveness::Liveness;
 use control_core::replica::{ReplicaCommand, Role};
+use pop_core::pop::LinkState;
 use pop_core::view::ViewUpdate;
 use proto::control::{Pop, Route, RouteCandidate, Transport, Trunk};
-use proto::id::Revision;
+use proto::id::{Epoch, Revision};
 use proto::raft::command::Kind;
 use proto::raft::{Command, PopEpoch, PopSighting, outcome};
 use proto::time::{Duration, HEARTBEAT_LEASE, Instant};
 
 use super::node::Input;
 use super::{
-    POPS, POPS_PER_REGION, Scenario, UNSEEN_AFTER, World, address, pop_name, region_of, sip,
+    SITES, SITES_PER_REGION, Scenario, UNSEEN_AFTER, World, address, pop_name, region_of, sip,
 };
 use crate::sim::control::{ControlNode, TICK, index_of, node_id};
 use crate::sim::net::{REGIONS, delay};
@@ -29,6 +30,7 @@ pub(super) enum Event {
     Beat,
     Provision,
     Watch,
+    Restarted,
     Synced(usize),
     Raft { from: usize, to: usize, bytes: Bytes },
     Query { from: usize, to: usize, pops: Vec<PopEpoch> },
@@ -56,20 +58,24 @@ impl Node {
     }
 }
 
-/// A carrier's numbers are also reached through six carriers of the other regions.
-fn provisioning(site: usize, scenario: &Scenario) -> [Kind; 3] {
-    let carrier = address(site, 2).ip().to_string();
-    let pop = Pop {
-        pop_id: pop_name(site),
-        region: format!("region-{}", region_of(site)),
+fn registration(pop: usize, scenario: &Scenario) -> Kind {
+    Kind::RegisterPop(Pop {
+        pop_id: pop_name(pop),
+        region: format!("region-{}", region_of(pop)),
+        site: if scenario.members > 1 { format!("site{:02}", pop % SITES) } else { String::new() },
         overlay_address: "198.18.0.9:4433".into(),
-        sip_addresses: vec![format!("udp:{}", address(site, 1))],
+        sip_addresses: vec![format!("udp:{}", address(pop, 1))],
         version: "sim".into(),
         ..Pop::default()
-    };
+    })
+}
+
+/// A carrier's numbers are also reached through six carriers of the other regions.
+fn provisioning(site: usize, scenario: &Scenario) -> [Kind; 2] {
+    let carrier = address(site, 2).ip().to_string();
     let mut trunk = Trunk {
         trunk_id: format!("carrier{site:02}"),
-        pop_ids: vec![pop_name(site)],
+        pop_ids: (site..scenario.pops()).step_by(SITES).map(pop_name).collect(),
         accepted_pop_ids: vec!["*".into()],
         host: carrier.clone(),
         port: 5060,
@@ -81,8 +87,8 @@ fn provisioning(site: usize, scenario: &Scenario) -> [Kind; 3] {
         let setting = format!("failover.invites_per_second={}", scenario.carrier_rate);
         proto::profile::set(&mut trunk, &setting).expect("it is an option");
     }
-    let abroad = Vec::from_iter((0..POPS).filter(|other| region_of(*other) != region_of(site)));
-    let others = abroad.iter().cycle().skip(2 * (site % POPS_PER_REGION)).take(6);
+    let abroad = Vec::from_iter((0..SITES).filter(|other| region_of(*other) != region_of(site)));
+    let others = abroad.iter().cycle().skip(2 * (site % SITES_PER_REGION)).take(6);
     let candidates = others.map(|other| (*other, 2)).chain([(site, 1)]);
     let candidate =
         |(site, priority)| RouteCandidate::new(&format!("carrier{site:02}"), priority, 1);
@@ -92,7 +98,7 @@ fn provisioning(site: usize, scenario: &Scenario) -> [Kind; 3] {
         candidates: candidates.map(candidate).collect(),
         policy: None,
     };
-    [Kind::RegisterPop(pop), Kind::PutTrunk(trunk), Kind::PutRoute(route)]
+    [Kind::PutTrunk(trunk), Kind::PutRoute(route)]
 }
 
 impl World {
@@ -128,7 +134,8 @@ impl World {
             }
             Event::Beat => self.beat(),
             Event::Provision => self.provision(),
-            Event::Watch => (0..POPS).for_each(|site| self.begin_watch(site)),
+            Event::Watch => (0..self.nodes.len()).for_each(|pop| self.begin_watch(pop)),
+            Event::Restarted => self.start_lost(),
             Event::Synced(index) => self.control[index].raft.synced(),
             Event::Raft { from, to, bytes } => {
                 if let Some(replica) = &mut self.control[to].raft.replica {
@@ -172,42 +179,80 @@ impl World {
         let now = self.now;
         self.after(BEAT, Event::Beat);
         let is_noticed = now >= self.scenario.loss_at() + UNSEEN_AFTER;
-        let unseen = (0..POPS).filter(|site| is_noticed && self.is_lost(*site));
+        let unseen = self.lost_pops().into_iter().filter(|_| is_noticed);
         let unseen = Vec::from_iter(unseen.map(pop_name));
-        for site in Vec::from_iter((0..POPS).filter(|site| !self.is_lost(*site))) {
+        for pop in Vec::from_iter((0..self.nodes.len()).filter(|pop| !self.is_lost(*pop))) {
+            let Epoch(epoch) = self.epoch(pop);
             for Node { liveness, .. } in &mut self.control {
-                liveness.handle_beat(&pop_name(site), 1, now);
-                liveness.handle_unreachable_report(&pop_name(site), 1, &unseen);
+                liveness.handle_beat(&pop_name(pop), epoch, now);
+                liveness.handle_unreachable_report(&pop_name(pop), epoch, &unseen);
             }
-            self.offer(site, Input::Lease(now + HEARTBEAT_LEASE));
+            self.offer(pop, Input::Lease(now + HEARTBEAT_LEASE));
         }
     }
 
+    fn epoch(&self, pop: usize) -> Epoch {
+        Epoch(1 + u64::from(self.lost_region == Some(region_of(pop))))
+    }
+
+    /// Returns the control node whose watch a POP has.
+    fn watched_by(&self, pop: usize) -> usize {
+        (region_of(pop) + usize::from(self.lost_region == Some(region_of(pop)))) % REGIONS
+    }
+
     fn provision(&mut self) {
+        let scenario = self.scenario;
+        let pops = (0..scenario.pops()).map(|pop| registration(pop, &scenario));
+        let all = Vec::from_iter((0..SITES).map(|site| provisioning(site, &scenario)));
+        self.propose(
+            pops.chain((0..2).flat_map(|step| all.iter().map(move |it| it[step].clone()))),
+        );
+    }
+
+    fn propose(&mut self, kinds: impl Iterator<Item = Kind>) {
         let wall_ms = self.wall_ms();
         let leader = self.leader().expect("there is a leader");
         let raft = &mut self.control[leader].raft;
-        let all = Vec::from_iter((0..POPS).map(|site| provisioning(site, &self.scenario)));
-        let kinds = (0..3).flat_map(|step| all.iter().map(move |kinds| kinds[step].clone()));
         for kind in kinds {
             let principal = match &kind {
                 Kind::RegisterPop(pop) => format!("pop/{}", pop.pop_id),
                 _ => "operator/sim".into(),
             };
             raft.proposals += 1;
-            let command =
-                Command { request_id: raft.proposals.to_string(), principal, kind: Some(kind) };
+            let request_id = format!("{leader}-{}", raft.proposals);
+            let command = Command { request_id, principal, kind: Some(kind) };
             let replica = raft.replica.as_mut().expect("it leads");
             replica.propose(raft.proposals, command, wall_ms).expect("it leads");
         }
     }
 
-    fn begin_watch(&mut self, site: usize) {
-        let updates = self.control[region_of(site)].raft.begin_watch("", Revision(0));
-        for update in updates.expect("the cluster is founded") {
-            self.offer(site, Input::View(Box::new(update)));
+    pub(super) fn restart_lost(&mut self) {
+        let scenario = self.scenario;
+        self.propose(self.lost_pops().into_iter().map(|pop| registration(pop, &scenario)));
+        self.after(Duration::from_secs(2), Event::Restarted);
+    }
+
+    fn start_lost(&mut self) {
+        let lost = self.lost_pops();
+        self.is_back = true;
+        for pop in 0..self.nodes.len() {
+            if lost.contains(&pop) {
+                self.nodes[pop].restart(pop, &self.scenario, self.now);
+                self.begin_watch(pop);
+            } else {
+                self.offer(pop, Input::Unseen(Vec::new()));
+                lost.iter().for_each(|peer| self.offer(pop, Input::Link(*peer, LinkState::Up)));
+            }
         }
-        self.offer(site, Input::Registered);
+    }
+
+    fn begin_watch(&mut self, pop: usize) {
+        let watched = self.watched_by(pop);
+        let updates = self.control[watched].raft.begin_watch("", Revision(0));
+        for update in updates.expect("the cluster is founded") {
+            self.offer(pop, Input::View(Box::new(update)));
+        }
+        self.offer(pop, Input::Registered(self.epoch(pop)));
     }
 
     fn execute_replica(&mut self, index: usize, command: ReplicaCommand) {
@@ -222,15 +267,17 @@ impl World {
             }
             ReplicaCommand::Event(event) if self.now > WATCH_AT => {
                 let event = self.control[index].raft.watch.push(event);
-                for site in (0..POPS).filter(|site| region_of(*site) == index) {
+                for pop in Vec::from_iter(
+                    (0..self.nodes.len()).filter(|pop| self.watched_by(*pop) == index),
+                ) {
                     self.offer(
-                        site,
+                        pop,
                         Input::View(Box::new(ViewUpdate::Event(event.as_ref().clone()))),
                     );
                 }
                 let state = self.control[index].raft.replica.as_ref().map(|it| it.state());
                 let fenced = state.map_or(0, |state| state.pops().filter(|pop| pop.fenced).count());
-                if fenced == POPS_PER_REGION && self.report.fenced_after.is_zero() {
+                if fenced == self.nodes.len() / REGIONS && self.report.fenced_after.is_zero() {
                     self.report.fenced_after = self.now.since(self.scenario.loss_at());
                 }
             }

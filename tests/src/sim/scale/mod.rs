@@ -1,16 +1,20 @@
-//! Fifteen POPs with up to a million calls lose a region and the raft leader, in virtual time.
+//! Fifteen sites with up to a million calls lose a region and the raft leader, in virtual time.
 //!
 //! | Real code | Modelled | Absent |
 //! |---|---|---|
-//! | `Pop` with SIP as bytes; raft; `Liveness`; `Media` for some calls | Carriers, delay, call streams, CPU time of the signaling thread | QUIC, TLS, sockets, disks, codecs, the CPU of media |
+//! | `Pop` with SIP as bytes; raft; `Liveness`; `Media` for some calls | Carriers, delay, call streams, copies of records, CPU time of the signaling thread | QUIC, TLS, sockets, disks, codecs, the CPU of media |
 //!
-//! Work takes virtual time, queues overflow and carriers refuse, so a run can fail.
+//! Work takes virtual time, queues overflow and carriers refuse, so a run can fail. The lost POPs start again
+//! at the end, and settle the provisional records on their disks.
+//!
+//! POPs and carriers are numbered, and the remainder by 15 is the site of either.
 #![allow(clippy::indexing_slicing, reason = "a simulation that is wrong may panic")]
 
 mod audio;
 mod carriers;
 mod control;
 mod node;
+mod records;
 mod report;
 mod sip;
 
@@ -25,8 +29,12 @@ pub use report::Report;
 
 use super::net::REGIONS;
 
-pub const POPS: usize = 15;
-const POPS_PER_REGION: usize = POPS / REGIONS;
+pub const SITES: usize = 15;
+const SITES_PER_REGION: usize = SITES / REGIONS;
+/// A POP's number is one byte of its address.
+pub const MEMBERS_MAX: usize = 16;
+/// The last re-INVITE leaves within this of the fencing, which leaves 4 s of the 15 to detection and round trips.
+const REINVITE_TIME: Duration = Duration::from_secs(11);
 /// The mesh is provisioned by then.
 const FIRST_CALL: Instant = Instant::from_millis(5_000);
 /// New calls go on for so long after the loss.
@@ -39,6 +47,8 @@ const STREAMS_FAIL_AFTER: Duration = Duration::from_secs(6);
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
     pub seed: u64,
+    /// The POPs of each site.
+    pub members: usize,
     pub demand: Demand,
     pub costs: UnitCosts,
     pub max_calls: usize,
@@ -52,25 +62,28 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    /// A mesh of the size that `meshctl capacity plan` gives for so many calls and 15 s of re-INVITEs.
-    pub fn planned(calls: u32, hold: Duration) -> (Self, Plan) {
+    /// A mesh of the size that `meshctl capacity plan` gives for so many calls.
+    pub fn planned(calls: u32, hold: Duration, members: usize) -> (Self, Plan) {
         let demand = Demand {
             calls,
             hold,
             regions: REGIONS as u32,
-            pops: Some(POPS as u32),
+            pops: Some((SITES * members) as u32),
+            sites: Some(SITES as u32),
+            host_cores: 64,
             transcoded: 0.0,
-            across_pops: 1.0 - 1.0 / POPS as f64,
-            recovery: Duration::from_secs(15),
+            across_pops: 1.0 - 1.0 / SITES as f64,
+            recovery: REINVITE_TIME,
         };
         let costs = UnitCosts::default();
         let plan = plan(&demand, &costs).expect("the demand is valid");
         let scenario = Self {
             seed: 1,
+            members,
             demand,
             costs,
             max_calls: plan.max_calls as usize,
-            carrier_rate: (plan.carrier_invites_per_second / POPS_PER_REGION as f64).ceil() as u32,
+            carrier_rate: (plan.carrier_invites_per_second / SITES_PER_REGION as f64).ceil() as u32,
             knows_rate: true,
             takeover_rate: 200,
             audio_stride: (calls / 100).clamp(1, 1_000),
@@ -83,11 +96,18 @@ impl Scenario {
         FIRST_CALL + self.demand.hold.mul_f64(1.1) + Duration::from_secs(5)
     }
 
+    fn all_ended_at(&self) -> Instant {
+        self.loss_at() + AFTER_LOSS + self.demand.hold.mul_f64(1.1)
+    }
+
+    const fn pops(&self) -> usize {
+        SITES * self.members
+    }
+
     /// `progress` gets a line for every ten virtual seconds.
     pub fn run(self, mut progress: impl FnMut(&str)) -> Report {
         let mut world = World::new(self);
-        let end =
-            self.loss_at() + AFTER_LOSS + self.demand.hold.mul_f64(1.1) + Duration::from_secs(70);
+        let end = self.all_ended_at() + Duration::from_secs(70);
         let mut shown = Instant::ZERO;
         while let Some((at, event)) = world.events.pop().filter(|(at, _)| *at < end) {
             world.now = at;
@@ -105,36 +125,36 @@ impl Scenario {
     }
 }
 
-const fn region_of(site: usize) -> usize {
-    site / POPS_PER_REGION
+const fn region_of(number: usize) -> usize {
+    number % SITES / SITES_PER_REGION
 }
 
-/// One way between two sites.
+/// One way between two POPs or carriers.
 fn delay(from: usize, to: usize) -> Duration {
     super::net::delay(region_of(from), region_of(to))
 }
 
-/// A site has a POP at `.1` and a carrier at `.2` (RFC 2544).
-fn address(site: usize, host: u8) -> SocketAddr {
-    (Ipv4Addr::new(198, 18, site as u8, host), 5060).into()
+/// A POP is at `.1`, and a carrier at `.2` (RFC 2544).
+fn address(number: usize, host: u8) -> SocketAddr {
+    (Ipv4Addr::new(198, 18, number as u8, host), 5060).into()
 }
 
-fn site_at(address: SocketAddr) -> usize {
+fn number_at(address: SocketAddr) -> usize {
     match address {
         SocketAddr::V4(address) => address.ip().octets()[2].into(),
         SocketAddr::V6(_) => unreachable!("all sites have IPv4"),
     }
 }
 
-fn pop_name(site: usize) -> String {
-    format!("pop{site:02}")
+fn pop_name(pop: usize) -> String {
+    format!("pop{pop:02}")
 }
 
-fn pop_id(site: usize) -> PopId {
-    PopId::new(&pop_name(site)).expect("it is a name")
+fn pop_id(pop: usize) -> PopId {
+    PopId::new(&pop_name(pop)).expect("it is a name")
 }
 
-fn site_of(pop: &PopId) -> usize {
+fn number_of(pop: &PopId) -> usize {
     pop.as_str()[3..].parse().expect("it is of this mesh")
 }
 
@@ -144,6 +164,7 @@ enum Event {
     Carrier(carriers::Event),
     Audio(audio::Event),
     Loss,
+    Return,
 }
 
 /// Events at the same time keep their order. They lie in slots, so that the heap moves little.
@@ -181,6 +202,8 @@ struct World {
     nodes: Vec<node::Node>,
     carriers: carriers::Carriers,
     lost_region: Option<usize>,
+    /// The POPs of that region run again. Its control node does not.
+    is_back: bool,
     report: Report,
 }
 
@@ -191,51 +214,60 @@ impl World {
             now: Instant::ZERO,
             events: Events::default(),
             control: (0..REGIONS).map(control::Node::new).collect(),
-            nodes: (0..POPS).map(|site| node::Node::new(site, &scenario)).collect(),
-            carriers: carriers::Carriers::new(scenario.seed),
+            nodes: (0..scenario.pops())
+                .map(|pop| node::Node::new(pop, &scenario, Instant::ZERO))
+                .collect(),
+            carriers: carriers::Carriers::new(&scenario),
+            is_back: false,
             lost_region: None,
-            report: Report::default(),
+            report: Report { pops: scenario.pops(), ..Report::default() },
         };
         world.start_control();
         world.events.push(FIRST_CALL, Event::Carrier(carriers::Event::Arrival));
         world.events.push(scenario.loss_at(), Event::Loss);
+        world.events.push(scenario.all_ended_at() + Duration::from_secs(30), Event::Return);
         world
     }
 
     fn dispatch(&mut self, event: Event) {
         match event {
             Event::Control(event) => self.handle_control(event),
-            Event::Node(site, event) => self.handle_node(site, event),
+            Event::Node(pop, event) => self.handle_node(pop, event),
             Event::Carrier(event) => self.handle_carrier(event),
             Event::Audio(event) => self.handle_audio(event),
             Event::Loss => self.lose_region(),
+            Event::Return => self.restart_lost(),
         }
     }
 
-    fn is_lost(&self, site: usize) -> bool {
-        self.lost_region == Some(region_of(site))
+    fn is_lost(&self, pop: usize) -> bool {
+        !self.is_back && self.lost_region == Some(region_of(pop))
+    }
+
+    fn lost_pops(&self) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|pop| self.is_lost(*pop)).collect()
     }
 
     fn lose_region(&mut self) {
         let region = self.leader().expect("there is a leader");
         self.lost_region = Some(region);
         self.control[region].crash();
-        let loads = self.nodes.iter().enumerate().map(|(site, node)| (pop_name(site), node.load()));
-        let lost = BTreeSet::from_iter((0..POPS).filter(|site| self.is_lost(*site)).map(pop_name));
+        let loads = self.nodes.iter().enumerate().map(|(pop, node)| (pop_name(pop), node.load()));
+        let lost = BTreeSet::from_iter(self.lost_pops().into_iter().map(pop_name));
         self.report.forecast = forecast(&BTreeMap::from_iter(loads), &lost);
         self.report.calls_at_loss = self.carriers.talking;
         self.report.pop_calls_at_loss =
-            self.nodes.iter().map(node::Node::calls).sum::<usize>() / POPS;
+            self.nodes.iter().map(node::Node::calls).sum::<usize>() / self.nodes.len();
         self.silence_calls();
-        for site in 0..POPS {
-            if self.is_lost(site) {
-                self.nodes[site].kill();
+        for pop in 0..self.nodes.len() {
+            if self.is_lost(pop) {
+                self.nodes[pop].kill();
                 continue;
             }
             let notices = [UNSEEN_AFTER, LINK_DOWN_AFTER, STREAMS_FAIL_AFTER];
             let events = [node::Event::Unseen, node::Event::LinksDown, node::Event::StreamsFail];
             for (after, event) in notices.into_iter().zip(events) {
-                self.events.push(self.now + after, Event::Node(site, event));
+                self.events.push(self.now + after, Event::Node(pop, event));
             }
         }
     }

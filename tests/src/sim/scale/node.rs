@@ -11,13 +11,14 @@ use pop_core::view::ViewUpdate;
 use pop_media::media::{MediaCommand, MediaEvent};
 use pop_sip::sip::{Flow, Transport};
 use proto::call::CallMessage;
-use proto::id::Epoch;
+use proto::id::{CallId, Epoch};
 use proto::time::{Duration, Instant, earlier};
 
 use super::audio::SampledMedia;
+use super::records::Records;
 use super::{
-    LINK_DOWN_AFTER, POPS, Scenario, World, address, carriers, delay, pop_id, region_of, site_at,
-    site_of,
+    LINK_DOWN_AFTER, Scenario, World, address, carriers, delay, number_at, number_of, pop_id,
+    region_of,
 };
 
 /// The shell's queue and the socket's buffer together.
@@ -25,6 +26,8 @@ const SIP_QUEUE_MAX: usize = 2_048;
 /// The inputs and commands of one leg from INVITE to BYE. Each costs an equal part of `setup_us_per_leg`.
 /// It is fitted at 10,000 calls, so the signaling load only tests the plan at other sizes.
 const STEPS_PER_LEG: f64 = 48.0;
+/// Those of one leg that is taken over. The rest of `takeover_us_per_leg` is charged when it is adopted.
+const STEPS_PER_TAKEOVER: f64 = 20.0;
 /// A carrier repeats a message that the POP has dropped, with these delays (RFC 3261 §17.1.1.2).
 const T1: Duration = Duration::from_millis(500);
 const RETRANSMISSIONS_MAX: u8 = 6;
@@ -39,6 +42,8 @@ pub(super) enum Event {
     Unseen,
     LinksDown,
     StreamsFail,
+    Copied(Vec<CallId>),
+    CopyBatch,
 }
 
 pub(super) enum StreamInput {
@@ -50,11 +55,12 @@ pub(super) enum StreamInput {
 
 pub(super) enum Input {
     View(Box<ViewUpdate>),
-    Registered,
+    Registered(Epoch),
     Lease(Instant),
     Stream(StreamKey, StreamInput),
     Unseen(Vec<usize>),
-    LinkDown(usize),
+    Link(usize, LinkState),
+    Copied(Vec<CallId>),
     Media(MediaEvent),
     Sip(usize, Bytes),
 }
@@ -62,9 +68,9 @@ pub(super) enum Input {
 impl Input {
     const fn priority(&self) -> usize {
         match self {
-            Self::View(_) | Self::Registered | Self::Lease(_) => 0,
-            Self::Stream(..) | Self::Unseen(_) | Self::LinkDown(_) => 1,
-            Self::Media(_) => 2,
+            Self::View(_) | Self::Registered(_) | Self::Lease(_) => 0,
+            Self::Stream(..) | Self::Unseen(_) | Self::Link(..) => 1,
+            Self::Media(_) | Self::Copied(_) => 2,
             Self::Sip(..) => 3,
         }
     }
@@ -74,6 +80,7 @@ pub(super) struct Node {
     /// `None` once it is lost.
     pop: Option<Pop>,
     pub(super) media: SampledMedia,
+    pub(super) records: Records,
     queues: [VecDeque<Input>; 4],
     streams: BTreeSet<StreamKey>,
     busy_until: Instant,
@@ -81,14 +88,14 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn new(site: usize, scenario: &Scenario) -> Self {
-        let seed = chaos::rng::Rng::split(scenario.seed, pop_id(site).as_str()).next_u64();
+    pub(super) fn new(index: usize, scenario: &Scenario, now: Instant) -> Self {
+        let seed = chaos::rng::Rng::split(scenario.seed, pop_id(index).as_str()).next_u64();
         let limits = Limits::for_calls(scenario.max_calls);
         let config = PopConfig {
-            id: pop_id(site),
-            region: format!("region-{}", region_of(site)),
-            sip: vec![(Transport::Udp, address(site, 1))],
-            media_addresses: address(site, 1).ip().into(),
+            id: pop_id(index),
+            region: format!("region-{}", region_of(index)),
+            sip: vec![(Transport::Udp, address(index, 1))],
+            media_addresses: address(index, 1).ip().into(),
             media_shared: true,
             media_threads: 1,
             limits: Limits {
@@ -98,9 +105,12 @@ impl Node {
             },
             ..crate::sim::pop::config(0, seed)
         };
+        let mut pop = Pop::new(config, now);
+        pop.expect_record_copies();
         Self {
-            pop: Some(Pop::new(config, Instant::ZERO)),
-            media: SampledMedia::new(site, seed),
+            pop: Some(pop),
+            records: Records::default(),
+            media: SampledMedia::new(index, seed),
             queues: <_>::default(),
             streams: BTreeSet::new(),
             busy_until: Instant::ZERO,
@@ -112,12 +122,26 @@ impl Node {
         (self.pop, self.queues, self.streams) = <_>::default();
     }
 
+    /// Replaces the lost process with one that finds its provisional records.
+    pub(super) fn restart(&mut self, index: usize, scenario: &Scenario, now: Instant) {
+        let records = self.records.take_provisional();
+        *self = Self {
+            records,
+            ..Self::new(index, &Scenario { seed: !scenario.seed, ..*scenario }, now)
+        };
+        self.pop.iter_mut().for_each(|pop| pop.recover_records(self.records.calls(), now));
+    }
+
     pub(super) fn load(&self) -> PopLoad {
         self.pop.as_ref().map(Pop::load).unwrap_or_default()
     }
 
     pub(super) fn calls(&self) -> usize {
         self.pop.as_ref().map_or(0, Pop::active_calls)
+    }
+
+    fn legs_taken(&self) -> u64 {
+        self.pop.as_ref().map_or(0, |pop| pop.counters().halves_taken)
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -132,21 +156,22 @@ impl Node {
     }
 
     /// Does what `Signaling::apply` does, and returns how many inputs it took.
-    fn apply(&mut self, site: usize, now: Instant) -> u32 {
+    fn apply(&mut self, index: usize, now: Instant) -> u32 {
         let Some(pop) = &mut self.pop else { return 0 };
         let input = self.queues.iter_mut().find_map(VecDeque::pop_front);
         let mut steps = u32::from(input.is_some());
         match input {
             Some(Input::View(update)) => drop(pop.handle_view(*update, now).expect("no gap")),
-            Some(Input::Registered) => pop.set_epoch(Epoch(1), now),
+            Some(Input::Registered(epoch)) => pop.set_epoch(epoch, now),
             Some(Input::Lease(until)) => pop.handle_lease(until, now),
-            Some(Input::Unseen(sites)) => {
-                pop.handle_unseen(&sites.into_iter().map(pop_id).collect(), now)
+            Some(Input::Unseen(peers)) => {
+                pop.handle_unseen(&peers.into_iter().map(pop_id).collect(), now)
             }
-            Some(Input::LinkDown(peer)) => pop.handle_link(pop_id(peer), LinkState::Down, now),
+            Some(Input::Link(peer, state)) => pop.handle_link(pop_id(peer), state, now),
+            Some(Input::Copied(calls)) => pop.handle_records_copied(&calls, now),
             Some(Input::Media(event)) => pop.handle_media_event(event, now),
             Some(Input::Sip(carrier, bytes)) => {
-                let flow = Flow::udp(address(site, 1), address(carrier, 2));
+                let flow = Flow::udp(address(index, 1), address(carrier, 2));
                 pop.offer_sip(flow, &bytes, self.queues[3].len(), now);
             }
             Some(Input::Stream(key @ (peer, is_ours, number), input)) => {
@@ -179,83 +204,92 @@ impl Node {
 }
 
 impl World {
-    pub(super) fn offer(&mut self, site: usize, input: Input) {
-        if !self.is_lost(site) {
-            self.nodes[site].queues[input.priority()].push_back(input);
-            self.schedule_turn(site);
+    pub(super) fn offer(&mut self, index: usize, input: Input) {
+        if !self.is_lost(index) {
+            self.nodes[index].queues[input.priority()].push_back(input);
+            self.schedule_turn(index);
         }
     }
 
-    fn schedule_turn(&mut self, site: usize) {
-        let node = &mut self.nodes[site];
+    fn schedule_turn(&mut self, index: usize) {
+        let node = &mut self.nodes[index];
         if let Some(at) =
             node.wake_at(self.now).filter(|at| node.next_turn.is_none_or(|next| *at < next))
         {
             node.next_turn = Some(at);
-            self.events.push(at, super::Event::Node(site, Event::Turn));
+            self.events.push(at, super::Event::Node(index, Event::Turn));
         }
     }
 
-    pub(super) fn handle_node(&mut self, site: usize, event: Event) {
-        let lost = |world: &Self| Vec::from_iter((0..POPS).filter(|peer| world.is_lost(*peer)));
+    pub(super) fn handle_node(&mut self, index: usize, event: Event) {
         match event {
-            Event::Turn if self.nodes[site].next_turn == Some(self.now) => self.turn(site),
+            Event::Turn if self.nodes[index].next_turn == Some(self.now) => self.turn(index),
             Event::Turn => {}
             Event::Sip { carrier, bytes, tries }
-                if self.nodes[site].queues[3].len() >= SIP_QUEUE_MAX =>
+                if self.nodes[index].queues[3].len() >= SIP_QUEUE_MAX =>
             {
                 self.report.sip_dropped += 1;
                 if tries < RETRANSMISSIONS_MAX {
                     let again = Event::Sip { carrier, bytes, tries: tries + 1 };
-                    self.events.push(self.now + T1 * (1 << tries), super::Event::Node(site, again));
+                    self.events
+                        .push(self.now + T1 * (1 << tries), super::Event::Node(index, again));
                 }
             }
-            Event::Sip { carrier, bytes, .. } => self.offer(site, Input::Sip(carrier, bytes)),
-            Event::Stream(key, input) => self.offer(site, Input::Stream(key, input)),
-            Event::Unseen => self.offer(site, Input::Unseen(lost(self))),
+            Event::Sip { carrier, bytes, .. } => self.offer(index, Input::Sip(carrier, bytes)),
+            Event::Stream(key, input) => self.offer(index, Input::Stream(key, input)),
+            Event::Unseen => self.offer(index, Input::Unseen(self.lost_pops())),
             Event::LinksDown => {
-                lost(self).into_iter().for_each(|peer| self.offer(site, Input::LinkDown(peer)))
+                for peer in self.lost_pops() {
+                    self.offer(index, Input::Link(peer, LinkState::Down));
+                }
             }
+            Event::CopyBatch => self.copy_records(index),
+            Event::Copied(calls) => self.offer(index, Input::Copied(calls)),
             Event::StreamsFail => {
                 let streams =
-                    self.nodes[site].streams.iter().filter(|key| self.is_lost(key.0.into()));
+                    self.nodes[index].streams.iter().filter(|key| self.is_lost(key.0.into()));
                 for key in Vec::from_iter(streams.copied()) {
-                    self.offer(site, Input::Stream(key, StreamInput::Failed));
+                    self.offer(index, Input::Stream(key, StreamInput::Failed));
                 }
             }
         }
     }
 
-    fn turn(&mut self, site: usize) {
+    fn turn(&mut self, index: usize) {
         let now = self.now;
-        let node = &mut self.nodes[site];
+        let node = &mut self.nodes[index];
         node.next_turn = None;
-        let inputs = node.apply(site, now);
+        let taken = node.legs_taken();
+        let inputs = node.apply(index, now);
         let commands = Vec::from_iter(std::iter::from_fn(|| node.pop.as_mut()?.poll_command()));
         let steps = f64::from(inputs) + commands.len() as f64;
-        let cost = Duration::from_secs_f64(
-            steps * self.scenario.costs.setup_us_per_leg / STEPS_PER_LEG / 1e6,
-        );
+        let costs = &self.scenario.costs;
+        let step_us = costs.setup_us_per_leg / STEPS_PER_LEG;
+        let adoption_us = (costs.takeover_us_per_leg - STEPS_PER_TAKEOVER * step_us).max(0.0);
+        let adopted = (node.legs_taken() - taken) as f64;
+        let cost = Duration::from_secs_f64((steps * step_us + adopted * adoption_us) / 1e6);
         node.busy_until = now + cost;
         self.report.note_turn(now, cost, self.scenario.loss_at());
         for command in commands {
-            self.execute(site, command, now + cost);
+            self.execute(index, command, now + cost);
         }
-        self.schedule_turn(site);
+        self.schedule_turn(index);
     }
 
-    fn execute(&mut self, site: usize, command: PopCommand, at: Instant) {
+    fn execute(&mut self, index: usize, command: PopCommand, at: Instant) {
         match command {
             PopCommand::SendSip { flow, bytes } => {
-                let carrier = site_at(flow.remote);
-                let event = carriers::Event::Sip { pop: site, carrier, bytes };
-                self.events.push(at + delay(site, carrier), super::Event::Carrier(event));
+                let carrier = number_at(flow.remote);
+                let event = carriers::Event::Sip { pop: index, carrier, bytes };
+                self.events.push(at + delay(index, carrier), super::Event::Carrier(event));
             }
-            PopCommand::OpenStream { stream } => self.send(site, &stream, StreamInput::Opened, at),
+            PopCommand::OpenStream { stream } => self.send(index, &stream, StreamInput::Opened, at),
             PopCommand::SendCall { stream, message } => {
-                self.send(site, &stream, StreamInput::Message(Box::new(message)), at);
+                self.send(index, &stream, StreamInput::Message(Box::new(message)), at);
             }
-            PopCommand::CloseStream { stream } => self.send(site, &stream, StreamInput::Closed, at),
+            PopCommand::CloseStream { stream } => {
+                self.send(index, &stream, StreamInput::Closed, at)
+            }
             PopCommand::Media(command) => {
                 let event = match command {
                     MediaCommand::OpenLeg { leg, .. } => Some(MediaEvent::Opened { leg }),
@@ -264,25 +298,24 @@ impl World {
                     }
                     _ => None,
                 };
-                self.nodes[site].media.handle_command(command, self.now);
-                event.into_iter().for_each(|event| self.offer(site, Input::Media(event)));
+                self.nodes[index].media.handle_command(command, self.now);
+                event.into_iter().for_each(|event| self.offer(index, Input::Media(event)));
             }
             PopCommand::Cdr(cdr) => self.note_cdr(&cdr),
             PopCommand::Notice(_) | PopCommand::LookUpCaller(_) => {}
-            PopCommand::ProvisionalCdr(_) | PopCommand::SettleCdr { .. } => {
-                unreachable!("records are not copied")
-            }
+            PopCommand::ProvisionalCdr(cdr) => self.keep_provisional(index, cdr, at),
+            PopCommand::SettleCdr { call, is_exported } => self.settle(index, call, is_exported),
             PopCommand::Resolve { .. } | PopCommand::Inherit(_) | PopCommand::Disinherit(_) => {
                 unreachable!("trunks have addresses, and POPs no heirs")
             }
         }
     }
 
-    fn send(&mut self, site: usize, stream: &CallStream, input: StreamInput, at: Instant) {
-        let peer = site_of(&stream.peer);
+    fn send(&mut self, index: usize, stream: &CallStream, input: StreamInput, at: Instant) {
+        let peer = number_of(&stream.peer);
         let is_ours = stream.initiator == Initiator::Local;
         let key = (peer as u8, is_ours, stream.number);
-        let streams = &mut self.nodes[site].streams;
+        let streams = &mut self.nodes[index].streams;
         let is_open = match input {
             StreamInput::Opened => streams.insert(key),
             StreamInput::Closed => streams.remove(&key),
@@ -290,10 +323,10 @@ impl World {
         };
         let is_down = self.now >= self.scenario.loss_at() + LINK_DOWN_AFTER;
         if is_open && !self.is_lost(peer) {
-            let event = Event::Stream((site as u8, !is_ours, stream.number), input);
-            self.events.push(at + delay(site, peer), super::Event::Node(peer, event));
+            let event = Event::Stream((index as u8, !is_ours, stream.number), input);
+            self.events.push(at + delay(index, peer), super::Event::Node(peer, event));
         } else if is_down && matches!(input, StreamInput::Opened) {
-            self.offer(site, Input::Stream(key, StreamInput::Failed));
+            self.offer(index, Input::Stream(key, StreamInput::Failed));
         }
     }
 }

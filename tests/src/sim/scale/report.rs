@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use pop_core::capacity::{Forecast, Plan};
 use proto::time::{Duration, Instant};
 
-use super::POPS;
+use super::carriers::ENDED_IN_GAP;
 
 /// The load of the signaling threads is measured for so long before the loss.
 const LOAD_WINDOW: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub struct Report {
+    pub pops: usize,
     pub peak_calls: usize,
     pub calls_at_loss: usize,
     /// The mean of the POPs.
@@ -51,6 +52,8 @@ pub struct Report {
     /// Answered calls without a billable CDR, and with more than one.
     pub unbilled: usize,
     pub billed_twice: usize,
+    /// CDRs that were provisional at a lost POP, and that it exported when it started again.
+    pub recovered: usize,
     /// POPs that still held something when all calls had ended.
     pub busy_pops: usize,
 }
@@ -59,7 +62,7 @@ impl Report {
     pub(super) fn note_turn(&mut self, now: Instant, cost: Duration, loss_at: Instant) {
         self.longest_turn = self.longest_turn.max(cost);
         if now < loss_at && now + LOAD_WINDOW >= loss_at {
-            self.signaling_load += cost.div_duration_f64(LOAD_WINDOW) / POPS as f64;
+            self.signaling_load += cost.div_duration_f64(LOAD_WINDOW) / self.pops as f64;
         } else if now >= loss_at {
             let second = now.since(loss_at).as_secs() as usize;
             self.busy_after.resize(self.busy_after.len().max(second + 1), Duration::ZERO);
@@ -71,8 +74,14 @@ impl Report {
     pub fn takeover_us_per_leg(&self) -> f64 {
         let seconds = self.last_reinvite_after.as_secs() as usize + 2;
         let busy: Duration = self.busy_after.iter().take(seconds).sum();
-        let before = self.signaling_load * (POPS * seconds) as f64;
+        let before = self.signaling_load * (self.pops * seconds) as f64;
         1e6 * (busy.as_secs_f64() - before) / self.legs_moved as f64
+    }
+
+    /// Returns the share of the affected calls that were saved, of those that did not reach their end first.
+    pub fn saved_percent(&self) -> f64 {
+        let ended = self.lost.get(ENDED_IN_GAP).copied().unwrap_or(0);
+        100.0 * self.saved as f64 / (self.affected - ended) as f64
     }
 
     pub fn gap(&self, share: f64) -> Duration {
@@ -169,8 +178,8 @@ impl std::fmt::Display for Report {
         )?;
         write!(
             f,
-            "CDRs: {} missing, {} double; {} POPs not idle at the end",
-            self.unbilled, self.billed_twice, self.busy_pops
+            "CDRs: {} missing, {} double, {} exported after the restart; {} POPs not idle at the end",
+            self.unbilled, self.billed_twice, self.recovered, self.busy_pops
         )
     }
 }

@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use chaos::lab::process::{Process, Signal};
 use chaos::peers::browser::{BrowserOptions, Engine};
 use chaos::peers::eventually;
+use chaos::peers::sipp::Sipp;
 use tests::console::{go, shows};
 use tests::host::Host;
 
@@ -294,4 +295,26 @@ fn desk_moves_to_postgresql_with_its_users_and_stays_on_sqlite_after_a_failure()
             Ok(())
         },
     );
+}
+
+#[test]
+fn further_members_join_the_carriers_trunk_and_answer_calls() {
+    run_apart("up::directory::further_members_join_the_carriers_trunk_and_answer_calls", async {
+        let laptop = Laptop::new()?;
+        let dir = tempfile::tempdir()?;
+        let (mut up, _) =
+            laptop.up("--admin you@example.com --address 127.0.0.1 --members 2").await?;
+        laptop.meshctl(&format!("connect --host {CARRIER} --number {NUMBER} --no-test"))?;
+        expect(&laptop.meshctl("trunks list")?, &["host1 host1-2"])?;
+        ensure!(up.stop(TIMEOUT).is_some_and(|status| status.success()), "{}", up.log_tail(20));
+
+        let (_up, printed) = laptop.up("--members 3").await?;
+        expect(&printed, &["starting pop-node@3", "added host1-3 to the trunk carrier"])?;
+        expect(&laptop.meshctl("sites list")?, &["3 of 3", "host1 host1-2 host1-3"])?;
+        expect(&laptop.meshctl("hosts list")?, &["host1 host1-2 host1-3"])?;
+        let local = (CARRIER.parse::<std::net::IpAddr>()?, 5062).into();
+        let caller = Sipp::caller("caller", local, "127.0.0.1:5103".parse()?, NUMBER, 1);
+        ensure!(caller.start(dir.path())?.finish(TIMEOUT).await?.successful == 1);
+        laptop.until(&format!("grep -F {NUMBER} {DIR}/pop-3/data/cdr.jsonl")).await
+    });
 }

@@ -366,3 +366,27 @@ fn a_second_host_joins_in_a_private_network_and_each_mistake_names_its_fix() {
         },
     );
 }
+
+#[test]
+fn long_two_hosts_with_two_members_each_make_one_site() {
+    run_apart("up::hosts::long_two_hosts_with_two_members_each_make_one_site", async {
+        let (mut cloud, printed) = first_host("--members 2 --site fra").await?;
+        expect(&printed, &["20000-33999", "5102", "4602"])?;
+        cloud.on(1, &format!("meshctl connect --host {CARRIER} --number {NUMBER} --no-test"))?;
+        boot(&mut cloud, 4)?;
+        for server in [1, 4] {
+            admit_hosts(&cloud, server)?;
+            cloud.admit(server, "udp", "4602,5102,30000-33999")?;
+        }
+        add(&cloud, 1, 4, "--members 2 --site fra")?;
+        until(|| cloud.on(4, "meshctl sites list | grep '4 of 4 .* ams1 ams1-2 fra1 fra1-2'"))
+            .await?;
+        expect(&cloud.on(1, "meshctl trunks list")?, &["fra1 fra1-2 ams1 ams1-2"])?;
+        let local = SocketAddr::new(CARRIER.parse()?, 5062);
+        let caller = Sipp::caller("caller", local, "203.0.113.4:5102".parse()?, NUMBER, 1);
+        ensure!(caller.start(cloud.dir())?.finish(TIMEOUT).await?.successful == 1);
+        expect(&cloud.on(4, "meshctl up")?, &["nothing had to be restarted"])?;
+        expect(&cloud.on(4, "meshctl up --members 1")?, &["ams1-2 no longer runs"])?;
+        cloud.refused(4, "systemctl is-active pop-node@2").map(drop)
+    });
+}

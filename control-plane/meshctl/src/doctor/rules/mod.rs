@@ -9,6 +9,7 @@ mod phones;
 mod pop;
 mod process;
 mod redundancy;
+mod sites;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -30,6 +31,7 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
     for site in &facts.pops {
         findings.extend(pop::judge(site, facts).into_iter().map(|one| one.at(&site.name)));
     }
+    findings.extend(sites::judge(facts));
     findings.extend(process::judge(facts));
     findings.extend(centres::judge(facts));
     findings.extend(phones::judge(facts));

@@ -10,7 +10,7 @@ const NAMED_MAX: usize = 10;
 
 pub(in crate::doctor) fn single_points(facts: &Facts) -> Vec<Finding> {
     let notes = [voters(facts), signer(facts), trunks(facts), centres(facts), carriers(facts)];
-    notes.into_iter().chain([desk(facts)]).flatten().collect()
+    notes.into_iter().chain([desk(facts)]).flatten().chain(super::sites::notes(facts)).collect()
 }
 
 fn desk(facts: &Facts) -> Option<Finding> {
@@ -20,7 +20,7 @@ fn desk(facts: &Facts) -> Option<Finding> {
 }
 
 /// Returns the note with these subjects as its evidence, or `None` without any.
-fn about(note: Finding, mut subjects: Vec<String>) -> Option<Finding> {
+pub(super) fn about(note: Finding, mut subjects: Vec<String>) -> Option<Finding> {
     let more = subjects.len().saturating_sub(NAMED_MAX);
     subjects.truncate(NAMED_MAX);
     subjects.extend((more > 0).then(|| format!("and {more} more")));

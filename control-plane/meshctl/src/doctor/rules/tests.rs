@@ -344,6 +344,7 @@ fn the_runbook_has_a_heading_for_each_code_and_no_other() {
         include_str!("desk.rs"),
         include_str!("process.rs"),
         include_str!("redundancy.rs"),
+        include_str!("sites.rs"),
         include_str!("tls.rs"),
         include_str!("trunk.rs"),
         include_str!("web.rs"),

@@ -394,7 +394,7 @@ fn find_candidates(to: &E164, trunk: &str, turn: &mut Turn<'_>) -> Option<VecDeq
         );
     }
     let trunk = TrunkId::new(trunk).ok()?;
-    let mut pops = pops_of(view, &trunk, local);
+    let mut pops = pops_of(view, &trunk, local, now.as_nanos());
     pops.sort_by_key(|pop| view.is_avoided(pop, now.as_nanos()));
     Some(
         pops.into_iter()

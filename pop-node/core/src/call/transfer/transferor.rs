@@ -230,6 +230,9 @@ fn list_pops(turn: &Turn<'_>) -> Vec<PopId> {
         .flows_to(&turn.half.peer_trunk().into())
         .into_iter()
         .filter_map(|device_flow| device_flow.holder);
+    // A carrier's second call most likely came in at the same site.
+    let mut named = Vec::from_iter(named);
+    named.sort_by_cached_key(|pop| !resources.view.share_site(pop, own));
     let mut pops = vec![own.clone()];
     for pop in holders.chain(named) {
         if pops.len() <= SEARCHED_MAX && !pops.contains(&pop) && !resources.is_out_of_reach(&pop) {

@@ -80,6 +80,19 @@ fn a_pop_that_freezes_as_a_call_ends_exports_its_record_only_if_no_guardian_has(
 }
 
 #[test]
+fn a_pop_that_dies_between_a_bye_and_its_media_report_loses_the_record_only_without_copies() {
+    for has_copies in [false, true] {
+        let mut world = if has_copies { after(ANSWER) } else { World::new() };
+        if !has_copies {
+            play(&mut world, ANSWER);
+        }
+        world.withholds_reports = true;
+        play(&mut world, "wait 1s; alice hangs up; wait 20ms; dies fra1; lost fra1; wait 90s");
+        assert_eq!(world.billed_at().len(), usize::from(has_copies), "{}", world.trace);
+    }
+}
+
+#[test]
 fn a_fenced_pop_does_not_bill_a_call_whose_checkpoint_was_not_acknowledged() {
     let mut world = after(&format!("{ANSWER}; dies fra1; wait 2s; lost fra1"));
     play(&mut world, "alice answers pcmu; bob answers pcmu; wait 1s");

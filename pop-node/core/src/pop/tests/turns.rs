@@ -63,6 +63,28 @@ fn a_takeover_begins_with_the_reinvites_of_200_ms() {
 }
 
 #[test]
+fn the_members_of_a_site_share_the_takeover_rate_while_both_use_it() {
+    for (is_other_busy, expected) in [(false, 200), (true, 100)] {
+        let mut world = after(TALK);
+        for member in ["sin1", "iad1"] {
+            world.declare(member, |pop| (pop.region, pop.site) = ("ap".into(), "sin".into()));
+        }
+        let trunk = RestoredHalf::read(capsule(&world, "fra1"), world.now).unwrap().trunk;
+        let in_use = proto::call::RateInUse { trunk_ids: vec![trunk.to_string()] };
+        let mut sent = 0;
+        for step in 0..2_000 {
+            let now = world.now + Duration::from_millis(step);
+            let mut takeover = world.pop(&pop("sin1")).takeover();
+            if is_other_busy {
+                takeover.handle_rate_in_use(&pop("iad1"), &in_use, now);
+            }
+            sent += i32::from(takeover.use_rate(&trunk, now) && step >= 1_000);
+        }
+        assert!((sent - expected).abs() <= 2, "{sent} a second");
+    }
+}
+
+#[test]
 fn a_session_does_not_expire_while_it_waits_for_the_rate_of_the_mesh() {
     let timer = "alice puts Supported timer\nalice puts Session-Expires 90;refresher=uac\n";
     let mut world = after(&format!("{timer}{TALK}"));

@@ -62,6 +62,8 @@ pub(super) struct World {
     pub(super) dead: BTreeSet<PopId>,
     /// The addresses of lost POPs that others have, and that of one more POP.
     inherited: BTreeMap<IpAddr, PopId>,
+    /// Closed legs get no last quality report.
+    pub(super) withholds_reports: bool,
     /// Capsules are in the trace, too.
     pub(super) tells_guarding: bool,
     revision: u64,
@@ -140,6 +142,7 @@ impl World {
             cut: BTreeSet::new(),
             dead: BTreeSet::new(),
             inherited: BTreeMap::new(),
+            withholds_reports: false,
             tells_guarding: false,
             revision: 1,
             view: numbers::pops(),
@@ -389,6 +392,7 @@ impl World {
             MediaCommand::Ringback { leg, is_on } => format!("ringback {is_on} for {leg}"),
             MediaCommand::Hold { leg, is_on } => format!("hold {is_on} for {leg}"),
             MediaCommand::Disconnect { leg } => format!("part {leg}"),
+            MediaCommand::CloseLeg { leg } if self.withholds_reports => format!("close {leg}"),
             MediaCommand::CloseLeg { leg } => {
                 let report = self.probes.get(id).map(|(_, report)| report.clone());
                 let report = QualityReport { received: leg.0, ..report.unwrap_or_default() };

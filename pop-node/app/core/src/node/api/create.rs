@@ -101,13 +101,18 @@ impl Node {
     ) -> Option<Vec<(PopId, TrunkId)>> {
         let view = &self.shared.view;
         let near = PopId::new(certified_name(self.shared.config.id.as_str())).ok()?;
+        let random = u128::from_be_bytes(call.0) as u64;
         if target.trunk_id.is_empty() {
             let to = view.parse_called(&target.to)?;
-            let random = u128::from_be_bytes(call.0) as u64;
             return Some(trunk_candidates(view, &to, &near, random, self.shared.unix_ms(now)));
         }
         let trunk = TrunkId::new(&target.trunk_id).ok()?;
-        Some(pops_of(view, &trunk, &near).into_iter().map(|pop| (pop, trunk.clone())).collect())
+        Some(
+            pops_of(view, &trunk, &near, random)
+                .into_iter()
+                .map(|pop| (pop, trunk.clone()))
+                .collect(),
+        )
     }
 }
 

@@ -1,0 +1,118 @@
+//! `meshctl sites`, and `site:NAME` wherever a command takes POPs.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use clap::Subcommand;
+use proto::control::{Pop, Trunk};
+use proto::site::PREFIX;
+use serde::Serialize;
+
+use crate::connect::Mesh;
+use crate::docs::PopDoc;
+use crate::refusal::Refusal;
+use crate::table::Printer;
+use crate::{pops, survey};
+
+#[derive(Subcommand)]
+pub(crate) enum Sites {
+    /// List the sites, with their members and calls; a POP without [pop] site is a site of its own
+    List,
+    /// List the members of a site
+    Show {
+        /// Site name
+        name: String,
+    },
+}
+
+#[derive(Serialize)]
+struct Site {
+    id: String,
+    region: String,
+    /// The members that take new calls.
+    serving: usize,
+    calls: u32,
+    members: Vec<PopDoc>,
+}
+
+impl Site {
+    fn row(&self) -> Vec<String> {
+        let Self { id, region, serving, calls, members } = self;
+        let names = Vec::from_iter(members.iter().map(|pop| pop.id.as_str())).join(" ");
+        let serving = format!("{serving} of {}", members.len());
+        vec![id.clone(), region.clone(), serving, calls.to_string(), names]
+    }
+}
+
+fn group(pops: impl Iterator<Item = PopDoc>) -> Vec<Site> {
+    let mut sites = BTreeMap::<_, Vec<PopDoc>>::new();
+    for pop in pops {
+        let id = pop.site.clone().unwrap_or_else(|| pop.id.clone());
+        sites.entry((id, pop.region.clone(), pop.site.is_none())).or_default().push(pop);
+    }
+    let is_serving = |pop: &&PopDoc| pop.alive && !pop.cordoned && pop.sickness.is_none();
+    let site = |((id, region, _), members): (_, Vec<PopDoc>)| Site {
+        id,
+        region,
+        serving: members.iter().filter(is_serving).count(),
+        calls: members.iter().filter(|pop| pop.alive).map(|pop| pop.calls).sum(),
+        members,
+    };
+    sites.into_iter().map(site).collect()
+}
+
+pub(crate) async fn run(command: Sites, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let sites = group(survey::members(mesh).await?.pops.into_iter().map(PopDoc::from));
+    let Sites::Show { name } = command else {
+        let rows = Vec::from_iter(sites.iter().map(Site::row));
+        return printer.list(&sites, &["SITE", "REGION", "SERVING", "CALLS", "MEMBERS"], &rows);
+    };
+    let name = name.strip_prefix(PREFIX).unwrap_or(&name);
+    let members = sites.into_iter().filter(|site| site.id == name).flat_map(|site| site.members);
+    match Vec::from_iter(members) {
+        members if members.is_empty() => Err(Refusal::not_found("site", name).into()),
+        members => pops::print(&members, printer),
+    }
+}
+
+pub(crate) async fn fetch_pops(mesh: &Mesh) -> Result<Vec<Pop>> {
+    Ok(survey::members(mesh).await?.pops.into_iter().filter_map(|entry| entry.pop).collect())
+}
+
+/// Returns the names with each `site:NAME` replaced by its members. Without one, it needs no right to list POPs.
+pub(crate) async fn expand(names: &[String], mesh: &Mesh) -> Result<Vec<String>> {
+    match proto::site::is_named(names) {
+        true => Ok(proto::site::expand(names, &fetch_pops(mesh).await?)?),
+        false => Ok(names.to_vec()),
+    }
+}
+
+/// Does the same in the values of settings such as `pops-=site:fra`.
+pub(crate) async fn expand_settings(
+    settings: Vec<String>,
+    trunk: &Trunk,
+    mesh: &Mesh,
+) -> Result<Vec<String>> {
+    let mut expanded = Vec::new();
+    for setting in settings {
+        let (left, value) = setting.split_once('=').unwrap_or_default();
+        let present = match left.trim_end_matches(['+', '-']) {
+            "pops" if value.contains(PREFIX) => &trunk.pop_ids,
+            "accepts" if value.contains(PREFIX) => &trunk.accepted_pop_ids,
+            _ => {
+                expanded.push(setting);
+                continue;
+            }
+        };
+        let names = Vec::from_iter(value.split(',').map(|name| name.trim().to_owned()));
+        let mut ids = expand(&names, mesh).await?;
+        if left.ends_with(['+', '-']) {
+            // These take one entry each.
+            ids.retain(|id| present.contains(id) == left.ends_with('-'));
+            expanded.extend(ids.iter().map(|id| format!("{left}={id}")));
+        } else {
+            expanded.push(format!("{left}={}", ids.join(",")));
+        }
+    }
+    Ok(expanded)
+}
