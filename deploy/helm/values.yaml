@@ -13,6 +13,9 @@ imagePullSecrets: []
 #   service             For a control node, instead of node: the spec of a Service that has the host
 #                       file's address, such as { type: LoadBalancer, loadBalancerIP: 10.0.0.11 }.
 #   serviceAnnotations  Optional: annotations of that Service.
+#   adminPort           For a further member of a site, which shares a node with another POP: the port of
+#                       [admin] listen in its host file. All its other ports there must be its own too.
+#                       It listens on its node's address, whatever address the host file has.
 #
 # These keys are optional there, and also in gateway and desk:
 #   nodeSelector        Labels of the nodes that may run the pod.

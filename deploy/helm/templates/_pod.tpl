@@ -33,6 +33,9 @@ resources: {{ .host.resources | default (dict "requests" $requests) | toJson }}
 {{/* The metadata of a pod. It also takes admin, the port of the metrics. */}}
 {{- define "voxmesh.metadata" -}}
 labels: {{- include "voxmesh.selector" . | nindent 2 }}
+{{- if .host.adminPort }}
+  voxmesh/admin-port: {{ .admin | quote }}
+{{- end }}
 {{- if and .root.Values.metrics .admin }}
 annotations: { prometheus.io/scrape: "true", prometheus.io/port: {{ .admin | quote }} }
 {{- end }}

@@ -6,6 +6,10 @@
 {{- $taken := dict }}
 {{- range $role, $kind := dict "control" $control "pop" $pop }}
 {{- $selector := include "voxmesh.selector" (dict "root" $ "role" $role) }}
+{{- $hasMembers := false }}
+{{- range $kind.hosts }}
+{{- $hasMembers = or $hasMembers (hasKey . "adminPort") }}
+{{- end }}
 {{- range $host := $kind.hosts }}
 {{- if and (eq $role "control") (eq (empty $host.node) (empty $host.service)) }}
 {{- fail (printf "%s needs a fixed address: set either node or service" $host.name) }}
@@ -13,7 +17,15 @@
 {{- if and (eq $role "pop") $host.service }}
 {{- fail (printf "%s cannot have a service, because a POP uses its node's network" $host.name) }}
 {{- end }}
-{{- $ports := empty $host.node | ternary "" (printf "the %s ports of node %s" $role $host.node) }}
+{{- if and (eq $role "control") $host.adminPort }}
+{{- fail (printf "%s cannot have an adminPort, because only POPs can share a node" $host.name) }}
+{{- end }}
+{{- if has (int $host.adminPort) (list 9090 9091 9191) }}
+{{- fail (printf "the adminPort of %s is that of a control node, a first POP or its apps: choose another, such as 9502" $host.name) }}
+{{- end }}
+{{- $admin := $host.adminPort | default $kind.admin | int }}
+{{- $which := eq $role "pop" | ternary (printf " (adminPort %d)" $admin) "" }}
+{{- $ports := empty $host.node | ternary "" (printf "the %s ports of node %s%s" $role $host.node $which) }}
 {{- range $key := list (print "the name " $host.name) $ports (printf "the %s identity in secret %s" $role $host.secret) | compact }}
 {{- if hasKey $taken $key }}
 {{- fail (printf "%s and %s both use %s: each needs its own" (get $taken $key) $host.name $key) }}
@@ -25,15 +37,16 @@
 {{- fail (printf "%s is longer than the 52 characters that a StatefulSet's name may have: shorten the release name" $name) }}
 {{- end }}
 {{- $command := printf "%s --config /var/lib/voxmesh/%s/%s.toml" $kind.program $role $kind.program }}
-{{- $flags := empty $host.node | ternary (list "--address=$(POD_IP)") list }}
-{{- $get := dict "port" $kind.admin "path" "/healthz" }}
+{{- /* `meshctl init` gives no two hosts the same address, so that of a further member is a placeholder. */}}
+{{- $flags := or (empty $host.node) (hasKey $host "adminPort") | ternary (list "--address=$(POD_IP)") list }}
+{{- $get := dict "port" $admin "path" "/healthz" }}
 {{- if or $.Values.metrics $host.service }}
 {{- $flags = append $flags "--metrics-address=$(POD_IP)" }}
 {{- else }}
 {{- /* The admin page listens on the node's loopback address, which the kubelet reaches. */}}
 {{- $_ := set $get "host" "127.0.0.1" }}
 {{- end }}
-{{- $pod := dict "root" $ "role" $role "name" $host.name "host" $host "command" $command "probe" (dict "httpGet" $get) "flags" $flags "admin" $kind.admin }}
+{{- $pod := dict "root" $ "role" $role "name" $host.name "host" $host "command" $command "probe" (dict "httpGet" $get) "flags" $flags "admin" $admin }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -67,6 +80,11 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {{- $selector | nindent 18 }}
+                {{- if $host.adminPort }}
+                  voxmesh/admin-port: {{ $admin | quote }}
+                {{- else if $hasMembers }}
+                matchExpressions: [{ key: voxmesh/admin-port, operator: DoesNotExist }]
+                {{- end }}
         {{- end }}
       {{- include "voxmesh.pod" $pod | nindent 6 }}
   volumeClaimTemplates:
