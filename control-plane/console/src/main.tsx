@@ -33,10 +33,12 @@ import { OverviewPage } from "./pages/overview";
 import { PathsPage } from "./pages/paths";
 import { PopPage, PopsPage } from "./pages/pops";
 import { RoutingPage } from "./pages/routing";
+import { SitePage } from "./pages/site";
 import { TrunkPage } from "./pages/trunk";
 import { TrunksPage } from "./pages/trunks";
 import { Search } from "./search";
 import { SECTIONS } from "./sections";
+import { SITE_PREFIX } from "./sites";
 
 const PAGES: Record<string, ComponentType<{ id: string }>> = {
   "/": OverviewPage,
@@ -45,7 +47,12 @@ const PAGES: Record<string, ComponentType<{ id: string }>> = {
   "/calls/ID": CallPage,
   "/centres": CentresPage,
   "/pops": PopsPage,
-  "/pops/ID": PopPage,
+  "/pops/ID": ({ id }) =>
+    id.startsWith(SITE_PREFIX) ? (
+      <SitePage name={id.slice(SITE_PREFIX.length)} />
+    ) : (
+      <PopPage id={id} />
+    ),
   "/paths": PathsPage,
   "/trunks": TrunksPage,
   "/trunks/ID": TrunkPage,

@@ -5,6 +5,7 @@ import { useOverview } from "./api";
 import { matches } from "./format";
 import { useTrunks } from "./pages/trunks";
 import { SECTIONS } from "./sections";
+import { alone, groupBySite, hasMembers } from "./sites";
 
 interface Result {
   icon: IconName;
@@ -24,7 +25,7 @@ function useResults(text: string): Result[] {
   if (/^[0-9a-f]{32}$/.test(text))
     return [{ icon: "phone", title: "Open this call", href: url`/calls/${text}` }];
   const named: Result[] = [
-    ...pops.map(
+    ...[...groupBySite(pops).filter(hasMembers), ...pops.map(alone)].map(
       ({ id, region, location }): Result => ({
         icon: "server",
         title: id,
@@ -79,7 +80,7 @@ export function Search() {
         <Input label="Number, call ID, SIP Call-ID, POP or trunk" value={text} onInput={setText} />
         {results.map((result) => (
           <a
-            key={result.href + result.title}
+            key={result.href + result.title + result.note}
             href={result.href}
             data-search={result.search}
             onClick={closeDialog}

@@ -19,7 +19,7 @@ export function popState({ state, finding }: Pop): State {
 }
 
 /** Sorts POPs by status. Calls are no criterion, or rows and markers would swap at every refresh. */
-export function worstFirst(pops: Pop[]): Pop[] {
+export function worstFirst<T extends Pop>(pops: T[]): T[] {
   const rank = (pop: Pop) => WORST_FIRST.indexOf(popState(pop).tone);
   return pops.toSorted((a, b) => rank(a) - rank(b));
 }

@@ -1,4 +1,5 @@
 import "./groups.test";
 import "./ladder.test";
 import "./map.test";
+import "./sites.test";
 import "./text.test";

@@ -4,7 +4,16 @@ import { navigate, useParam } from "ui/router";
 import type { Link, Overview, Pop } from "../api";
 import { count, list, millis, percent, plural, span, sum } from "../format";
 import { More } from "../page";
-import { popState, worstFirst } from "../status";
+import {
+  callsAt,
+  groupBySite,
+  hasMembers,
+  isDown,
+  type Site,
+  servingCount,
+  siteState,
+} from "../sites";
+import { worstFirst } from "../status";
 import {
   arc,
   around,
@@ -38,7 +47,7 @@ const MAX_CHIPS = 12;
 const MAX_NOTES = 2;
 const MAX_UNPLACED = 4;
 
-type PopMarker = Marker<Pop>;
+type PopMarker = Marker<Site>;
 interface Line {
   key: string;
   a: PopMarker;
@@ -48,20 +57,23 @@ interface Line {
 }
 
 const position = ({ location }: Pop) => project(location?.latitude ?? 0, location?.longitude ?? 0);
-const callsAt = (pops: Pop[]) => sum(pops.map((pop) => (pop.state === "lost" ? 0 : pop.calls)));
 const ids = (pops: Pop[]) => pops.map((pop) => pop.id);
+const names = (sites: Site[]) => sites.map((site) => site.name);
+const popsOf = ({ members }: PopMarker) => members.flatMap((site) => site.members);
+const keyOf = ({ members }: PopMarker) => `${members[0].region} ${members[0].id}`;
+const listUrl = (sites: Site[]) => url`/pops?q=${names(sites).join(" ")}`;
 
 /** Combines the links between the same two markers. The first of them, the worst, speaks for all. */
 function connect(markers: PopMarker[], links: Link[]): Line[] {
   const markerOf = new Map(
-    markers.flatMap((marker) => marker.members.map((pop) => [pop.id, marker])),
+    markers.flatMap((marker) => popsOf(marker).map((pop) => [pop.id, marker])),
   );
   const lines = new Map<string, Line>();
   for (const link of links) {
     const a = markerOf.get(link.from);
     const b = markerOf.get(link.to);
     if (!a || !b || a === b) continue;
-    const key = [a.members[0].id, b.members[0].id].sort().join();
+    const key = [keyOf(a), keyOf(b)].sort().join();
     const line = lines.get(key) ?? { key, a, b, link, calls: 0 };
     line.calls += link.calls;
     lines.set(key, line);
@@ -78,13 +90,17 @@ function chipText({ link }: Line, measure: string): string | undefined {
 }
 
 /** Returns the two lines that explain a marker with lost POPs. */
-function lossNote({ members }: PopMarker, takeovers: Overview["takeovers"]): string[] {
-  const lost = members.filter((pop) => pop.state === "lost");
+function lossNote(marker: PopMarker, takeovers: Overview["takeovers"]): string[] {
+  const lostOf = (pops: Pop[]) => pops.filter((pop) => pop.state === "lost");
+  const lost = lostOf(popsOf(marker));
+  const what = marker.members.flatMap((site) =>
+    isDown(site) ? site.name : ids(lostOf(site.members)),
+  );
   const moves = takeovers.filter((move) => ids(lost).includes(move.from));
   const ago = lost[0]?.silent_ms ? ` ${span(lost[0].silent_ms)} ago` : "";
   const to = list([...new Set(moves.map((move) => move.to))], 2);
   return [
-    `${list(ids(lost), 2)} ${lost.length > 1 ? "were" : "was"} lost${ago}`,
+    `${list(what, 2)} ${what.length > 1 ? "were" : "was"} lost${ago}`,
     moves.length
       ? `${plural(sum(moves.map((move) => move.calls)), "call")} moved to ${to}`
       : "No calls have moved so far",
@@ -106,8 +122,23 @@ function Note({ marker, box, lines }: { marker: PopMarker; box: Box; lines: stri
   );
 }
 
-const title = ({ members }: PopMarker) =>
-  members.length > 2 ? `${members.length} POPs` : ids(members).join(", ");
+function title({ members }: PopMarker): string {
+  if (members.length <= 2) return names(members).join(", ");
+  return plural(members.length, members.some(hasMembers) ? "site" : "POP");
+}
+
+function describe(marker: PopMarker): string {
+  const { members } = marker;
+  const pops = popsOf(marker);
+  const { tone, word } = siteState(members[0]);
+  const subject = members.length > 1 && tone !== "ok" ? members[0].name : undefined;
+  const state = subject
+    ? `${subject} ${/^\d/.test(word) ? "has" : "is"} ${word.toLowerCase()}`
+    : word.toLowerCase();
+  const serving = `${servingCount(pops)} of ${plural(pops.length, "POP")} serving`;
+  const states = !members.some(hasMembers) ? [state] : tone === "ok" ? [serving] : [state, serving];
+  return `${list(names(members))}: ${[...states, plural(callsAt(pops), "call")].join(", ")}`;
+}
 
 function PopDot({
   marker,
@@ -118,11 +149,11 @@ function PopDot({
   marker: PopMarker;
   label?: Box;
   most: number;
-  zoom: (pops: Pop[]) => void;
+  zoom: (sites: Site[]) => void;
 }) {
   const { members, x, y } = marker;
-  const { tone, word } = popState(members[0]);
-  const calls = callsAt(members);
+  const { tone } = siteState(members[0]);
+  const calls = callsAt(popsOf(marker));
   const isMerged = members.length > 1;
   const radius = tone === "danger" ? 12 : 8 + 6 * Math.sqrt(calls / most);
   const canSplit = members.some((pop) => distance(position(pop), position(members[0])) > 0);
@@ -132,11 +163,10 @@ function PopDot({
     event.preventDefault();
     event.stopPropagation();
   };
-  const href = isMerged ? url`/pops?q=${ids(members).join(" ")}` : url`/pops/${members[0].id}`;
-  const summary = `${list(ids(members))}: ${isMerged && tone !== "ok" ? `${members[0].id} is ` : ""}${word.toLowerCase()}, ${plural(calls, "call")}`;
+  const href = isMerged ? listUrl(members) : url`/pops/${members[0].id}`;
   return (
     <a class={`pop ${tone}`} href={href} onClick={onClick}>
-      <title>{summary}</title>
+      <title>{describe(marker)}</title>
       <circle class="halo" cx={x} cy={y} r={radius} />
       {isMerged && <circle class="ring" cx={x} cy={y} r="10" />}
       <path class="dot" transform={`translate(${x} ${y})`} d={SHAPES[tone]} />
@@ -175,11 +205,11 @@ interface WorldProps {
   size: Size;
   measure: string;
   zoomed: string[];
-  zoom: (pops: Pop[]) => void;
+  zoom: (sites: Site[]) => void;
 }
 
 function World({ overview, size, measure, zoomed, zoom }: WorldProps) {
-  const located = worstFirst(overview.pops.filter((pop) => pop.location));
+  const located = worstFirst(groupBySite(overview.pops).filter((site) => site.location));
   const focus = located.filter((pop) => zoomed.includes(pop.id));
   const view = focus.length
     ? fit(focus.map(position), size, MAX_SCALE)
@@ -203,7 +233,7 @@ function World({ overview, size, measure, zoomed, zoom }: WorldProps) {
     .filter(({ a, b }) => shown.includes(a) || shown.includes(b))
     .slice(0, MAX_LINKS);
   const busiest = Math.max(1, ...lines.map((line) => line.calls));
-  const most = Math.max(1, ...shown.map((marker) => callsAt(marker.members)));
+  const most = Math.max(1, ...shown.map((marker) => callsAt(popsOf(marker))));
   const space = new Space(
     size,
     shown.map((marker) => around(marker, 18)),
@@ -213,9 +243,9 @@ function World({ overview, size, measure, zoomed, zoom }: WorldProps) {
   const notes = placeNotes(shown, overview.takeovers, space);
   const chips = placeChips(lines, measure, space);
   const label = (marker: PopMarker) => {
-    if (marker.members.length === 1 && notes.some((note) => note.marker === marker))
+    if (popsOf(marker).length === 1 && notes.some((note) => note.marker === marker))
       return undefined;
-    const width = CHARACTER * `${title(marker)} ${count(callsAt(marker.members))}`.length;
+    const width = CHARACTER * `${title(marker)} ${count(callsAt(popsOf(marker)))}`.length;
     const middles = lines
       .filter(({ a, b }) => a === marker || b === marker)
       .map(({ a, b }) => arc(a, b).middle);
@@ -253,16 +283,10 @@ function World({ overview, size, measure, zoomed, zoom }: WorldProps) {
         </g>
       ))}
       {notes.map((note) => (
-        <Note key={note.marker.members[0].id} {...note} />
+        <Note key={keyOf(note.marker)} {...note} />
       ))}
       {shown.map((marker) => (
-        <PopDot
-          key={marker.members[0].id}
-          marker={marker}
-          label={label(marker)}
-          most={most}
-          zoom={zoom}
-        />
+        <PopDot key={keyOf(marker)} marker={marker} label={label(marker)} most={most} zoom={zoom} />
       ))}
     </svg>
   );
@@ -283,11 +307,9 @@ export function MeshMap({ overview }: { overview: Overview }) {
   const [measure, setMeasure] = useParam("links", "calls");
   const [zoomed, setZoomed] = useState<string[]>();
   // POPs that stay merged at full zoom are listed instead.
-  const zoom = (pops: Pop[]) =>
-    ids(pops).join() === zoomed?.join()
-      ? navigate(url`/pops?q=${ids(pops).join(" ")}`)
-      : setZoomed(ids(pops));
-  const unplaced = worstFirst(overview.pops.filter((pop) => !pop.location));
+  const zoom = (sites: Site[]) =>
+    ids(sites).join() === zoomed?.join() ? navigate(listUrl(sites)) : setZoomed(ids(sites));
+  const unplaced = worstFirst(groupBySite(overview.pops).filter((site) => !site.location));
   const tools = (
     <>
       {zoomed && (
@@ -318,11 +340,11 @@ export function MeshMap({ overview }: { overview: Overview }) {
           <span class="muted">
             No <code>location</code> in pop-node.toml:
           </span>
-          {unplaced.slice(0, MAX_UNPLACED).map((pop) => (
-            <a key={pop.id} class="tag" href={url`/pops/${pop.id}`}>
+          {unplaced.slice(0, MAX_UNPLACED).map((site) => (
+            <a key={`${site.region} ${site.id}`} class="tag" href={url`/pops/${site.id}`}>
               <Status
-                tone={popState(pop).tone}
-                word={`${pop.id}, ${popState(pop).word.toLowerCase()}`}
+                tone={siteState(site).tone}
+                word={`${site.name}, ${siteState(site).word.toLowerCase()}`}
               />
             </a>
           ))}

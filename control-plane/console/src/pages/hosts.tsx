@@ -9,11 +9,20 @@ type Role = Host["roles"][number];
 
 const roleName = ({ name }: Role) => (name === "desk" ? name : words(name));
 
+/** A host has one POP for each member of its site. */
+function roleNames(roles: Role[]): string[] {
+  const names = roles.map(roleName);
+  return [...new Set(names)].map((name) => {
+    const times = names.filter((each) => each === name).length;
+    return times > 1 ? plural(times, name) : name;
+  });
+}
+
 function hostState({ roles }: Host): State {
   const down = roles.filter((role) => !role.is_up);
   if (down.length === 0) return { tone: "ok", word: "Up" };
   if (down.length === roles.length) return { tone: "danger", word: "Lost" };
-  return { tone: "danger", word: `${list(down.map(roleName))} down` };
+  return { tone: "danger", word: `${list(roleNames(down))} down` };
 }
 
 function timeLeft(seconds: number | null) {
@@ -37,7 +46,7 @@ const COLUMNS: Columns<Host> = {
     </>
   ),
   Status: (host) => <Status {...hostState(host)} />,
-  Roles: (host) => host.roles.map(roleName).join(", "),
+  Roles: (host) => roleNames(host.roles).join(", "),
   Address: (host) => <code>{host.address}</code>,
   URL: (host) => host.url,
   "#Node certificate left": (host) => timeLeft(host.certificate_seconds),

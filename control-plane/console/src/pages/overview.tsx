@@ -4,6 +4,7 @@ import { count, list, plural, span, sum } from "../format";
 import { ChaosPanel } from "../lab";
 import { MeshMap } from "../map/map";
 import { Loaded, More, Page, share } from "../page";
+import { groupBySite } from "../sites";
 import { worstFirst } from "../status";
 import { quorumState } from "./control-plane";
 import { FindingList } from "./findings";
@@ -169,7 +170,7 @@ export function OverviewPage() {
                 note="Sorted by status"
                 tools={<More href="/pops">View all {overview.pops.length || ""}</More>}
               >
-                <PopTable pops={worstFirst(overview.pops).slice(0, MAX_POPS)} />
+                <PopTable sites={worstFirst(groupBySite(overview.pops)).slice(0, MAX_POPS)} />
               </Card>
               {lab.data && <ChaosPanel lab={lab.data} error={lab.error} />}
             </div>

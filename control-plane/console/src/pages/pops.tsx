@@ -21,6 +21,15 @@ import { DrainDialog, Prediction, SteerDialog } from "../actions";
 import { type Overview, type Pop, useOverview, useQuery } from "../api";
 import { count, matches, percent, plural, span, words } from "../format";
 import { Loaded, More, OpenButton, Page, PopLink, share, TrunkLink } from "../page";
+import {
+  groupBySite,
+  hasMembers,
+  isDown,
+  SITE_PREFIX,
+  type Site,
+  servingCount,
+  siteState,
+} from "../sites";
 import { popState, worstFirst } from "../status";
 import { FindingList } from "./findings";
 import { LinkTable } from "./paths";
@@ -36,7 +45,14 @@ function capacity({ calls, calls_limit }: Pop) {
   );
 }
 
-function action({ id, state, cordoned }: Pop) {
+function action(site: Site) {
+  const { id, state, cordoned } = site;
+  if (hasMembers(site))
+    return (
+      <More href={url`/pops/${id}`}>
+        Members<span class="hidden"> of {site.name}</span>
+      </More>
+    );
   if (state === "lost") return <More href={url`/pops/${id}`}>Details</More>;
   const isDone = cordoned && state !== "draining";
   const word = isDone ? "Uncordon" : state === "draining" ? "Progress" : "Drain";
@@ -57,34 +73,48 @@ const NO_POPS = (
   </Empty>
 );
 
+const serving = ({ members }: Site) => `${servingCount(members)} of ${members.length}`;
+
 export function PopTable({
-  pops,
+  sites,
   extra,
   empty = NO_POPS,
 }: {
-  pops: Pop[];
-  extra?: Columns<Pop>;
+  sites: Site[];
+  extra?: Columns<Site>;
   empty?: typeof NO_POPS;
 }) {
-  const columns: Columns<Pop> = {
-    Name: (pop) => (
+  const columns: Columns<Site> = {
+    Name: ({ id, name, location }) => (
       <>
-        <PopLink id={pop.id} /> <span class="muted place">{pop.location?.city}</span>
+        <a class="name" href={url`/pops/${id}`}>
+          {name}
+        </a>{" "}
+        <span class="muted place">{location?.city}</span>
       </>
     ),
-    Status: (pop) => <Status {...popState(pop)} />,
+    Status: (site) => <Status {...siteState(site)} />,
+    ...(sites.some(hasMembers) && { Serving: serving }),
     ...extra,
-    "#Calls": (pop) => (pop.state === "lost" ? undefined : count(pop.calls)),
+    "#Calls": (site) => (isDown(site) ? undefined : count(site.calls)),
     "Capacity used": capacity,
     "#Media load": (pop) =>
       pop.busy_percent === null ? undefined : `${Math.round(pop.busy_percent)}%`,
     "#Good audio": (pop) => percent(pop.good_audio),
     "#Action": action,
   };
-  return <Table label="POPs" rows={pops} columns={columns} empty={empty} />;
+  return (
+    <Table
+      label="POPs"
+      rows={sites}
+      id={(site) => `${site.region} ${site.id}`}
+      columns={columns}
+      empty={empty}
+    />
+  );
 }
 
-function Failovers({ takeovers, waiting }: Pick<Overview, "takeovers" | "waiting">) {
+export function Failovers({ takeovers, waiting }: Pick<Overview, "takeovers" | "waiting">) {
   return (
     <Card
       title="Failovers"
@@ -119,13 +149,25 @@ function Failovers({ takeovers, waiting }: Pick<Overview, "takeovers" | "waiting
   );
 }
 
+function listTitle({ pops }: Overview) {
+  const sites = groupBySite(pops);
+  const title = plural(pops.length, "POP");
+  return sites.some(hasMembers) ? `${title} in ${plural(sites.length, "site")}` : title;
+}
+
 export function PopsPage() {
   const query = useOverview();
   const [filter, setFilter] = useParam("q");
   const [show, setShow] = useParam("show", "all");
-  const isShown = (pop: Pop) =>
-    matches(filter, pop.id, pop.region, pop.location?.city) &&
-    (show === "all" || popState(pop).tone !== "ok");
+  const isShown = (site: Site) =>
+    matches(
+      filter,
+      site.name,
+      site.region,
+      site.location?.city,
+      ...site.members.map((pop) => pop.id),
+    ) &&
+    (show === "all" || popState(site).tone !== "ok");
   const tools = (
     <>
       <Input label="Name, city or region" value={filter} onInput={setFilter} />
@@ -143,13 +185,13 @@ export function PopsPage() {
         {(overview) => (
           <>
             <Card
-              title={plural(overview.pops.length, "POP")}
+              title={listTitle(overview)}
               note="Sorted by status"
               tools={tools}
               footer={<Command text="meshctl pops list" />}
             >
               <PopTable
-                pops={worstFirst(overview.pops.filter(isShown))}
+                sites={worstFirst(groupBySite(overview.pops).filter(isShown))}
                 extra={{ Region: (pop) => pop.region, Version: (pop) => pop.version || undefined }}
                 empty={
                   overview.pops.length ? <Empty icon="search" title="No POP matches" /> : undefined
@@ -164,7 +206,7 @@ export function PopsPage() {
   );
 }
 
-function Outage({ id }: { id: string }) {
+export function Outage({ id }: { id: string }) {
   const preview = useQuery("GET /v1/drills/preview", { pop: id }, ONCE);
   return (
     <Card
@@ -200,6 +242,7 @@ function PopDetail({ pop, overview }: { pop: Pop; overview: Overview }) {
   const involves = (pair: { from: string; to: string }) => pair.from === id || pair.to === id;
   const facts = {
     State: words(pop.detail),
+    Site: pop.site && <a href={url`/pops/${SITE_PREFIX + pop.site}`}>{pop.site}</a>,
     Region: pop.region,
     City: pop.location?.city,
     Version: pop.version,

@@ -20,15 +20,16 @@ const ENCODED_MARKUP: &str = "%22%3E%3Cx-stranger%3E";
 const TAB_STOPS_MAX: usize = 60;
 
 /// A page's name, its path, and what it shows with data and in an empty mesh.
-const PAGES: [[&str; 4]; 16] = [
+const PAGES: [[&str; 4]; 17] = [
     ["overview", "/", r"Active calls\s+3\b.*Frankfurt", "No POP has joined yet"],
     ["findings", "/findings", "Unknown source: trunk carrier-sin1", "No findings"],
     ["calls", "/calls", r"\+6561234567.*carrier-iad1", "No calls yet"],
     ["call", "/calls/CALL", "survived a failover.*INVITE.*MOS", "Not found"],
     ["centres", "/centres", "No contact centre yet", "No contact centre yet"],
     ["hosts", "/hosts", "fra1.*POP.*Voter", r"control-1.*Voter"],
-    ["pops", "/pops", "3 POPs.*Singapore", "No POP has joined yet"],
+    ["pops", "/pops", "3 POPs in 3 sites.*Singapore", "No POP has joined yet"],
     ["pop", "/pops/iad1", r"Washington.*Would survive\s+[1-3] of", "no POP of this name"],
+    ["site", "/pops/site:sin", r"1\s*of 1.*sin1.*Would survive", "no site of this name"],
     ["paths", "/paths", "fra1.*sin1.* ms", "No links to show"],
     ["path", "/paths?from=iad1&to=sin1", "From iad1 to sin1.*0-0", "Not found"],
     ["trunks", "/trunks", r"3 trunks.*Unknown sources.*127\.", "No trunks yet"],
@@ -257,8 +258,9 @@ async fn the_control_plane_is_gone(browser: &Browser, open: &Page, mesh: &mut Me
 #[test]
 fn every_page_shows_a_running_mesh_and_its_failure() {
     crate::run(async {
+        let site = |plan: &mut Topology| plan.members.extend([("sin1".into(), "sin".into())]);
         let mut scene =
-            Scene::with(|_| {}, |trunk| trunk.accepted_pop_ids = vec!["*".into()]).await?;
+            Scene::with(site, |trunk| trunk.accepted_pop_ids = vec!["*".into()]).await?;
         let carriers = place_calls(&scene)?;
         plant_an_unknown_source(&scene).await?;
         let mut console = Console::start(&scene.mesh, &[])?;
