@@ -86,7 +86,8 @@ fn the_members_of_a_site_share_a_trunk_and_are_drained_as_one() {
             ("sites show fra", "fra2 eu serving"),
             ("doctor", "carrier-fra1 lacks fra2 of fra"),
             ("trunks set carrier-fra1 pops+=site:ams", "there is no site \"ams\""),
-            ("trunks set carrier-fra1 pops+=site:fra max_calls=8", "fra1 fra2"),
+            ("trunks set carrier-fra1 pops+=site:fra max_calls=8", "stored"),
+            ("trunks set carrier-fra1 pops+=site:fra", "is so already"),
             ("phones create desk --pop site:fra", "desk"),
             ("trunks get desk -o json", r#""pops": [ "fra1", "fra2" ]"#),
         ] {
@@ -114,7 +115,7 @@ fn the_members_of_a_site_share_a_trunk_and_are_drained_as_one() {
         settle(&scene).await?;
         let (pop, far) = (scene.sip("fra1")?, scene.carrier("iad1")?);
         let agent = Agent::start(Config::new((far, SIP_PORT).into()))?;
-        agent.dial(Dial::new(pop, "+12025550100", "+442079460000", Codec::Pcmu))?;
+        agent.dial(Dial::new(pop, "+12025550100", "+442079460000", Codec::Pcmu));
         eventually("a copy of fra1's record has left its site", SOON, async || {
             Ok(["iad1", "sin1"].into_iter().find(|pop| copies(pop).exists()))
         })

@@ -309,7 +309,7 @@ fn further_members_join_the_carriers_trunk_and_answer_calls() {
         ensure!(up.stop(TIMEOUT).is_some_and(|status| status.success()), "{}", up.log_tail(20));
 
         let (_up, printed) = laptop.up("--members 3").await?;
-        expect(&printed, &["starting pop-node@3", "added host1-3 to the trunk carrier"])?;
+        expect(&printed, &["starting pop-node@3", "the members of host1 to the trunk carrier"])?;
         expect(&laptop.meshctl("sites list")?, &["3 of 3", "host1 host1-2 host1-3"])?;
         expect(&laptop.meshctl("hosts list")?, &["host1 host1-2 host1-3"])?;
         let local = (CARRIER.parse::<std::net::IpAddr>()?, 5062).into();
