@@ -135,8 +135,9 @@ CREATE TABLE timing (
   label_ids TEXT, -- those of its conversation, separated by spaces
   score BIGINT -- the customer's rating of a resolution
 );
-CREATE INDEX timing_started ON timing (kind, started_at);
-CREATE INDEX timing_conversation ON timing (conversation_id);
+-- With the kind first, SQLite would choose this index for every query of one kind.
+CREATE INDEX timing_started ON timing (started_at, kind);
+CREATE INDEX timing_conversation ON timing (conversation_id, agent);
 
 -- The order of the views. With the further columns, filters and counts read only this index.
 -- It lacks agent, because SQLite would then prefer it to conversation_agent.

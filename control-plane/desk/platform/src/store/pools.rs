@@ -148,7 +148,8 @@ impl Store {
 
     /// Begins a transaction that sees one state of the database.
     pub async fn snapshot(&self) -> Result<Db> {
-        let begin = ["BEGIN", "BEGIN ISOLATION LEVEL REPEATABLE READ"];
+        // PostgreSQL overestimates the reports' subqueries, and would compile each for longer than it runs.
+        let begin = ["BEGIN", "BEGIN ISOLATION LEVEL REPEATABLE READ; SET LOCAL jit = off"];
         self.begin(self.pools().readers, Some(begin)).await
     }
 

@@ -80,7 +80,9 @@ function LabelItems(props: { selected: Conversation[]; onChoose: (change: Change
     );
   return (
     <>
-      {labels.length === 0 && <p>{t("There are no labels yet. Supervisors define them.")}</p>}
+      {labels.length === 0 && (
+        <p>{t("There are no labels yet. Supervisors add them in the inbox, beside Labels.")}</p>
+      )}
       {group("add_labels", t("Add labels"), labels)}
       {group("remove_labels", t("Remove labels"), used)}
     </>

@@ -83,7 +83,7 @@ function Labels({ conversation, pending, onChange }: LabelsProps) {
       {onChange && (
         <Menu kind="button link" label={t("Add or remove labels")} button={t("Add")}>
           {labels.length === 0 ? (
-            <p>{t("There are no labels yet. Supervisors define them.")}</p>
+            <p>{t("There are no labels yet. Supervisors add them in the inbox, beside Labels.")}</p>
           ) : (
             <LabelChoices
               has={has}

@@ -6,6 +6,7 @@ import { navigate } from "ui/router";
 import { request, type Schemas, useQuery } from "../../platform/api";
 import { Check, Choice, Field, FormDialog, type Values } from "../../platform/form";
 import { language, t } from "../../platform/language";
+import { toName } from "../../platform/name";
 import { ActionsFields } from "../../records/conversations/actions";
 import { ArticleText } from "./text";
 
@@ -77,7 +78,7 @@ export function ArticleDialog(props: DialogProps) {
   const [actions, setActions] = useState(shown?.actions ?? {});
   const isSource = article ? article.is_source : !source;
   const save = async ({ text, has }: Values) => {
-    const params = { id: name ?? text("name"), language: ownLanguage ?? text("language") };
+    const params = { id: name ?? toName(text("name")), language: ownLanguage ?? text("language") };
     const object = `article/${params.id}/${params.language}`;
     const body = {
       title: text("title"),

@@ -1018,7 +1018,7 @@ export type Message =
   | "There are no conversations"
   | "There are no duplicates"
   | "There are no flows"
-  | "There are no labels yet. Supervisors define them."
+  | "There are no labels yet. Supervisors add them in the inbox, beside Labels."
   | "There are no leads yet"
   | "There are no saved replies"
   | "There are no tokens"

@@ -48,7 +48,9 @@ function LabelsField(props: { title: string; ids: string[]; onChange: (ids: stri
           </label>
         ))}
         {all.length === 0 && (
-          <p class="small muted">{t("There are no labels yet. Supervisors define them.")}</p>
+          <p class="small muted">
+            {t("There are no labels yet. Supervisors add them in the inbox, beside Labels.")}
+          </p>
         )}
       </div>
     </fieldset>

@@ -7,6 +7,7 @@ import { navigate } from "ui/router";
 import { request, useQuery } from "../../../platform/api";
 import { DangerButton } from "../../../platform/form";
 import { isEnter } from "../../../platform/keys";
+import { toName } from "../../../platform/name";
 import { Failure, Page, useTitle } from "../../../platform/page";
 import { FormContext, Labelled } from "../form/context";
 import { type Fields, formFields, type Json, type Values, withKey } from "../form/shape";
@@ -64,18 +65,6 @@ export interface EditorProps {
   fitsBody?: (values: Values) => boolean;
   /** It offers no draft for the bot's tests. */
   hidesDrafts?: boolean;
-}
-
-/** Turns "January renewals" into a name that URLs and files can have. A menu's has only a-z, 0-9 and -. */
-function toName(text: string, kind: Kind) {
-  if (kind !== "menu" && /^[\w.-]*$/.test(text)) return text;
-  return text
-    .normalize("NFKD")
-    .replace(/\p{M}/gu, "")
-    .trim()
-    .toLowerCase()
-    .replace(kind === "menu" ? /[^\p{L}\d]+/gu : /[^\p{L}\d._]+/gu, "-")
-    .replace(/^-|-$/g, "");
 }
 
 function NameField(props: { typed: string; name: string; onChange: (typed: string) => void }) {
@@ -239,7 +228,7 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
   const origin = newTitle ? `new ${newTitle}` : props.name;
   const [typedName, setTypedName] = useState(() => keptName(kind, origin) ?? props.name);
   const [typedSecrets, setTypedSecrets] = useState<string[]>([]);
-  const name = newTitle ? toName(typedName, kind) : props.name;
+  const name = newTitle ? toName(typedName, kind === "menu") : props.name;
   const form =
     { channel: `${opened.draft.values.kind}`, settings: props.name }[kind as string] ?? kind;
   const fields = useMemo(() => formFields(props.schemas, form, kind === "channel"), [form]);

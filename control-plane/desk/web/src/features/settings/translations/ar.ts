@@ -638,6 +638,8 @@ export const catalogue: typeof es = {
   "The sound file cannot be loaded.": "يتعذر تحميل الملف الصوتي.",
   "The subject has one of": "يتضمن الموضوع أيًا من",
   "The subject or the message has one of": "يتضمن الموضوع أو الرسالة أيًا من",
+  "The words must match as a whole, so also add forms such as the plural.":
+    "يجب أن تتطابق الكلمات كاملةً، لذا أضف أيضًا صيغًا مثل الجمع.",
   "The test assumes an approval": "يفترض الاختبار وجود موافقة",
   "The test skips a wait": "يتخطى الاختبار فترة انتظار",
   "The tests have not run yet": "لم تُشغَّل الاختبارات بعد",

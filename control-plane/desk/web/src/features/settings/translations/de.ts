@@ -665,6 +665,8 @@ export const catalogue: typeof es = {
   "The sound file cannot be loaded.": "Die Audiodatei kann nicht geladen werden.",
   "The subject has one of": "Der Betreff enthält eines von",
   "The subject or the message has one of": "Betreff oder Nachricht enthält eines von",
+  "The words must match as a whole, so also add forms such as the plural.":
+    "Die Wörter müssen als Ganzes übereinstimmen. Fügen Sie daher auch Formen wie den Plural hinzu.",
   "The test assumes an approval": "Der Test setzt eine Genehmigung voraus",
   "The test skips a wait": "Der Test überspringt eine Wartezeit",
   "The tests have not run yet": "Die Tests wurden noch nicht ausgeführt",

@@ -661,6 +661,8 @@ export const catalogue = {
   "The subject has one of": "El asunto contiene alguno de estos términos",
   "The subject or the message has one of":
     "El asunto o el mensaje contiene alguno de estos términos",
+  "The words must match as a whole, so also add forms such as the plural.":
+    "Las palabras deben coincidir enteras, así que añada también formas como el plural.",
   "The test assumes an approval": "La prueba supone una aprobación",
   "The test skips a wait": "La prueba omite una espera",
   "The tests have not run yet": "Las pruebas aún no se han ejecutado",

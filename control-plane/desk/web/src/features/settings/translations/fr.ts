@@ -667,6 +667,8 @@ export const catalogue: typeof es = {
   "The sound file cannot be loaded.": "Impossible de charger le fichier son.",
   "The subject has one of": "L’objet contient l’un de ces termes",
   "The subject or the message has one of": "L’objet ou le message contient l’un de ces termes",
+  "The words must match as a whole, so also add forms such as the plural.":
+    "Les mots doivent correspondre en entier : ajoutez aussi des formes comme le pluriel.",
   "The test assumes an approval": "Le test suppose une approbation",
   "The test skips a wait": "Le test saute une attente",
   "The tests have not run yet": "Les tests n’ont pas encore été exécutés",

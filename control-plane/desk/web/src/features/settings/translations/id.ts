@@ -654,6 +654,8 @@ export const catalogue: typeof es = {
   "The sound file cannot be loaded.": "File suara tidak dapat dimuat.",
   "The subject has one of": "Subjek memuat salah satu dari",
   "The subject or the message has one of": "Subjek atau pesan memuat salah satu dari",
+  "The words must match as a whole, so also add forms such as the plural.":
+    "Kata harus cocok secara utuh, jadi tambahkan juga bentuk berimbuhannya.",
   "The test assumes an approval": "Pengujian menganggapnya disetujui",
   "The test skips a wait": "Pengujian melewati waktu tunggu",
   "The tests have not run yet": "Pengujian belum dijalankan",

@@ -648,6 +648,8 @@ export const catalogue: typeof es = {
   "The sound file cannot be loaded.": "音声ファイルを読み込めません。",
   "The subject has one of": "件名に次のいずれかを含む",
   "The subject or the message has one of": "件名またはメッセージに次のいずれかを含む",
+  "The words must match as a whole, so also add forms such as the plural.":
+    "単語全体が一致する必要があります。複数形などの語形も追加してください。",
   "The test assumes an approval": "テストでは承認されたものとします",
   "The test skips a wait": "テストでは待機をスキップします",
   "The tests have not run yet": "テストはまだ実行されていません",

@@ -661,6 +661,8 @@ export const catalogue: typeof es = {
   "The sound file cannot be loaded.": "Não é possível carregar o arquivo de som.",
   "The subject has one of": "O assunto contém um destes",
   "The subject or the message has one of": "O assunto ou a mensagem contém um destes",
+  "The words must match as a whole, so also add forms such as the plural.":
+    "As palavras devem coincidir por inteiro, então adicione também formas como o plural.",
   "The test assumes an approval": "O teste presume uma aprovação",
   "The test skips a wait": "O teste pula uma espera",
   "The tests have not run yet": "Os testes ainda não foram executados",

@@ -631,6 +631,8 @@ export const catalogue: typeof es = {
   "The sound file cannot be loaded.": "无法加载音频文件。",
   "The subject has one of": "主题包含以下任一项",
   "The subject or the message has one of": "主题或消息包含以下任一项",
+  "The words must match as a whole, so also add forms such as the plural.":
+    "必须整词匹配，因此请同时添加复数等其他词形。",
   "The test assumes an approval": "测试假定已批准",
   "The test skips a wait": "测试跳过等待",
   "The tests have not run yet": "测试尚未运行",

@@ -1118,7 +1118,8 @@ export const catalogue: Catalogue = {
   "There are no conversations": "لا توجد محادثات",
   "There are no duplicates": "لا توجد تكرارات",
   "There are no flows": "لا توجد تدفقات",
-  "There are no labels yet. Supervisors define them.": "لا توجد تصنيفات بعد. يحددها المشرفون.",
+  "There are no labels yet. Supervisors add them in the inbox, beside Labels.":
+    "لا توجد تصنيفات بعد. يضيفها المشرفون في صندوق الوارد بجوار «التصنيفات».",
   "There are no leads yet": "لا يوجد عملاء محتملون بعد",
   "There are no saved replies": "لا توجد ردود محفوظة",
   "There are no tokens": "لا توجد رموز مميزة",

@@ -1145,8 +1145,8 @@ export const catalogue: Catalogue = {
   "There are no conversations": "Keine Konversationen vorhanden",
   "There are no duplicates": "Keine Duplikate vorhanden",
   "There are no flows": "Keine Flows vorhanden",
-  "There are no labels yet. Supervisors define them.":
-    "Noch keine Labels vorhanden. Supervisoren legen sie fest.",
+  "There are no labels yet. Supervisors add them in the inbox, beside Labels.":
+    "Noch keine Labels vorhanden. Supervisoren legen sie im Posteingang neben „Labels“ an.",
   "There are no leads yet": "Noch keine Leads vorhanden",
   "There are no saved replies": "Keine Textbausteine vorhanden",
   "There are no tokens": "Keine Tokens vorhanden",

@@ -1137,8 +1137,8 @@ export const catalogue: Catalogue = {
   "There are no conversations": "No hay conversaciones",
   "There are no duplicates": "No hay duplicados",
   "There are no flows": "No hay flujos",
-  "There are no labels yet. Supervisors define them.":
-    "Aún no hay etiquetas. Las definen los supervisores.",
+  "There are no labels yet. Supervisors add them in the inbox, beside Labels.":
+    "Aún no hay etiquetas. Los supervisores las añaden en la bandeja de entrada, junto a Etiquetas.",
   "There are no leads yet": "Aún no hay contactos",
   "There are no saved replies": "No hay respuestas guardadas",
   "There are no tokens": "No hay tokens",

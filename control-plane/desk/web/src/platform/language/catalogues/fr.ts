@@ -1142,8 +1142,8 @@ export const catalogue: Catalogue = {
   "There are no conversations": "Aucune conversation",
   "There are no duplicates": "Aucun doublon",
   "There are no flows": "Aucun scénario",
-  "There are no labels yet. Supervisors define them.":
-    "Aucune étiquette pour l’instant. Les superviseurs les définissent.",
+  "There are no labels yet. Supervisors add them in the inbox, beside Labels.":
+    "Aucune étiquette pour l’instant. Les superviseurs les ajoutent dans la boîte de réception, à côté d’Étiquettes.",
   "There are no leads yet": "Aucun prospect pour l’instant",
   "There are no saved replies": "Aucune réponse type",
   "There are no tokens": "Aucun jeton",

@@ -1132,8 +1132,8 @@ export const catalogue: Catalogue = {
   "There are no conversations": "Tidak ada percakapan",
   "There are no duplicates": "Tidak ada duplikat",
   "There are no flows": "Tidak ada alur",
-  "There are no labels yet. Supervisors define them.":
-    "Belum ada label. Label dibuat oleh supervisor.",
+  "There are no labels yet. Supervisors add them in the inbox, beside Labels.":
+    "Belum ada label. Supervisor menambahkannya di kotak masuk, di samping Label.",
   "There are no leads yet": "Belum ada prospek",
   "There are no saved replies": "Tidak ada balasan tersimpan",
   "There are no tokens": "Tidak ada token",

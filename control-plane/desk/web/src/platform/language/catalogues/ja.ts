@@ -1128,8 +1128,8 @@ export const catalogue: Catalogue = {
   "There are no conversations": "会話はありません",
   "There are no duplicates": "重複はありません",
   "There are no flows": "フローはありません",
-  "There are no labels yet. Supervisors define them.":
-    "ラベルはまだありません。スーパーバイザーが作成します。",
+  "There are no labels yet. Supervisors add them in the inbox, beside Labels.":
+    "ラベルはまだありません。スーパーバイザーが受信トレイの「ラベル」の横から追加します。",
   "There are no leads yet": "リードはまだありません",
   "There are no saved replies": "定型文はありません",
   "There are no tokens": "トークンはありません",

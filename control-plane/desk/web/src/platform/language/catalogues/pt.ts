@@ -1137,8 +1137,8 @@ export const catalogue: Catalogue = {
   "There are no conversations": "Não há conversas",
   "There are no duplicates": "Não há duplicatas",
   "There are no flows": "Não há fluxos",
-  "There are no labels yet. Supervisors define them.":
-    "Ainda não há etiquetas. Os supervisores as definem.",
+  "There are no labels yet. Supervisors add them in the inbox, beside Labels.":
+    "Ainda não há etiquetas. Os supervisores as adicionam na caixa de entrada, ao lado de Etiquetas.",
   "There are no leads yet": "Ainda não há leads",
   "There are no saved replies": "Não há respostas prontas",
   "There are no tokens": "Não há tokens",

@@ -1101,7 +1101,8 @@ export const catalogue: Catalogue = {
   "There are no conversations": "没有会话",
   "There are no duplicates": "没有重复的联系人",
   "There are no flows": "没有流程",
-  "There are no labels yet. Supervisors define them.": "还没有标签。标签由主管定义。",
+  "There are no labels yet. Supervisors add them in the inbox, beside Labels.":
+    "还没有标签。主管可在收件箱的“标签”旁添加。",
   "There are no leads yet": "还没有线索",
   "There are no saved replies": "没有快捷回复",
   "There are no tokens": "没有令牌",
