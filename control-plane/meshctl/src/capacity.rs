@@ -160,17 +160,17 @@ fn describe_hosts(plan: &Plan) -> String {
 
 fn find_bottleneck(plan: &Plan, recovery: Duration, host_cores: u32) -> Option<String> {
     let cores = host_cores.min(capacity::MEDIA_THREADS_MAX + 1);
-    if plan.cores_per_pop > cores.into() {
-        return Some(format!(
-            "each POP needs more than the {cores} cores that it can use. Raise --pops."
-        ));
-    }
     let recovery = recovery.as_secs_f64();
     let problem = match plan.takeover_seconds_min {
         _ if plan.signaling_load >= 1.0 => "cannot take the new calls".to_owned(),
         seconds if seconds > recovery => format!("need {seconds:.0} s for the move"),
         seconds if plan.signaling_load + seconds / recovery > 1.0 => {
             "refuse new calls during the move".to_owned()
+        }
+        _ if plan.cores_per_pop > cores.into() => {
+            return Some(format!(
+                "each POP needs more than the {cores} cores that it can use. Raise --pops."
+            ));
         }
         _ => return None,
     };

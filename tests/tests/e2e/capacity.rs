@@ -130,6 +130,8 @@ fn a_plan_needs_no_mesh() -> Result<()> {
     expect(&plan("--calls 20000 --transcoded 10%")?, 0, "max_calls  20000")?;
     expect(&plan("--calls 1000000 --pops 3")?, 0, "Raise --pops")?;
     expect(&plan("--calls 1000000 --pops 30")?, 0, "refuse new calls")?;
+    expect(&plan("--calls 20000 --pops 3 --host-cores 8")?, 0, "more than the 8 cores")?;
+    expect(&plan("--calls 1000000 --sites 15 --recovery 11s")?, 0, "75 hosts: 15 sites of 5")?;
     expect(&plan("--calls 10 --transcoded 0.1")?, 2, "write 0% to 100%")?;
     expect(&plan("--calls 10 --regions 2")?, 1, "at least 3")
 }

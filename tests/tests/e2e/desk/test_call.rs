@@ -120,8 +120,11 @@ fn a_new_administrator_answers_a_test_call_without_a_number_and_is_told_of_outag
 
         go(&agent, "/").await?;
         scene.mesh.kill(&Node::pop("fra1"))?;
-        shows(&agent, "The phone is not connected, so no call can reach you. .Cannot connect to ws")
-            .await?;
+        shows(
+            &agent,
+            "The phone is not connected, so no call can reach you. .Cannot connect to ws",
+        )
+        .await?;
         await_status(&agent, "Not connected").await?;
         console::save_screenshots(&agent, "desk-outage").await
     });
