@@ -4,6 +4,7 @@ import "./language.test";
 import "./layers.test";
 import "./live.test";
 import "./mentions.test";
+import "./name.test";
 import "./phone.test";
 import "./polling.test";
 import "./quotations.test";
