@@ -1,7 +1,7 @@
 //! Keeps the re-INVITEs of all POPs together within a carrier's rate, and slows them down on 503.
 //!
 //! POPs that re-INVITE a trunk's peers tell all others, and share its rate equally. Until it can have heard
-//! from them, a POP assumes that all do. Nobody waits for an answer, so a partition can exceed the rate, and
+//! from them, a POP assumes that all do. It also says when it will be done. Nobody waits for an answer, so a partition can exceed the rate, and
 //! the carrier's 503 then corrects that. Without such a rate, the members of a site share `takeover_rate` in the
 //! same way. Each waiting key is of a half, which bounds the queues.
 
@@ -80,7 +80,9 @@ struct TrunkRate {
     /// Since when this POP has wanted to send without a pause.
     busy_since: Instant,
     touched: Instant,
-    /// When other POPs last announced that they send.
+    /// Other POPs were told that this one would be done by now or soon, so a new half begins again.
+    has_announced_end: bool,
+    /// Until when other POPs send.
     others: BTreeMap<PopId, Instant>,
     backoff: Backoff,
 }
@@ -93,7 +95,7 @@ impl TrunkRate {
                 rate / (sharers(resources, trunk).count() + 1) as f64
             }
             Some(rate) => {
-                self.others.retain(|_, at| now.since(*at) < ANNOUNCEMENT_TTL);
+                self.others.retain(|_, until| now < *until);
                 rate / (self.others.len() + 1) as f64
             }
             None => own_rate,
@@ -103,6 +105,19 @@ impl TrunkRate {
         let late = now.since(self.next);
         self.next = if late > BURST { now } else { self.next } + self.gap;
         self.backoff.sent = self.backoff.sent.saturating_add(1);
+    }
+
+    /// Returns when the last waiting half will have its turn, at the current rate.
+    fn last_turn(&self) -> Option<Instant> {
+        Some(self.next + self.gap * u32::try_from(self.waiting.len().checked_sub(1)?).ok()?)
+    }
+
+    /// Returns the time until then, if the announcement would outlast it.
+    fn announce_end(&mut self, now: Instant) -> Option<Duration> {
+        let left = self.last_turn().map(|at| at.since(now) + self.gap);
+        let left = left.filter(|left| *left < ANNOUNCEMENT_TTL);
+        self.has_announced_end = left.is_some();
+        left
     }
 }
 
@@ -141,7 +156,7 @@ pub(super) struct Rates {
     waiting: BTreeSet<CallKey>,
     /// The half whose turn it is.
     released: Option<CallKey>,
-    /// The trunks that were used since the last announcement.
+    /// The trunks that got another half since the last announcement.
     used: BTreeSet<TrunkId>,
     announce_at: Instant,
     swept: Instant,
@@ -176,13 +191,16 @@ impl Rates {
         if self.waiting.contains(&key) {
             return false;
         }
-        self.used.extend(is_shared.then(|| trunk.clone()));
+        self.used.extend((is_shared && !is_released).then(|| trunk.clone()));
         let rate = self.trunk(trunk, now);
         let is_first = rate.waiting.is_empty();
         if is_first
             && !is_released
-            && (rate.gap.is_zero() || now.since(rate.next) > ANNOUNCEMENT_TTL)
+            && (rate.gap.is_zero()
+                || rate.has_announced_end
+                || now.since(rate.next) > ANNOUNCEMENT_TTL)
         {
+            rate.has_announced_end = false;
             rate.busy_since = now;
             // All POPs begin at the same moment, so they take turns.
             let rank = sharers(resources, trunk).filter(|pop| **pop < resources.config.id).count();
@@ -211,10 +229,8 @@ impl Rates {
         rate.backoff.note_refusal(rate.gap, now)
     }
 
-    /// Returns when the last waiting half of a trunk will have its turn, at the current rate.
     pub(super) fn last_turn(&self, trunk: &TrunkId) -> Option<Instant> {
-        let rate = self.trunks.get(trunk)?;
-        Some(rate.next + rate.gap * u32::try_from(rate.waiting.len().checked_sub(1)?).ok()?)
+        self.trunks.get(trunk)?.last_turn()
     }
 
     pub(super) fn is_waiting(&self, key: CallKey) -> bool {
@@ -255,7 +271,13 @@ impl Takeover<'_> {
         }
         rates.announce_at = now + ANNOUNCE_INTERVAL;
         let mut trunks = std::mem::take(&mut rates.used);
-        trunks.extend(rates.due.iter().map(|(_, trunk)| trunk.clone()));
+        let mut ends = BTreeMap::new();
+        for (_, trunk) in &rates.due {
+            let is_growing = !trunks.insert(trunk.clone());
+            let rate = rates.trunks.get_mut(trunk).filter(|_| !is_growing);
+            let left = rate.and_then(|rate| rate.announce_end(now));
+            ends.extend(left.map(|left| (trunk.as_str().to_owned(), left.as_millis() as u32)));
+        }
         trunks.retain(|trunk| shared_rate(self.resources, trunk).is_some());
         let pops = other_pops(self.resources).filter(|pop| self.resources.reaches(pop));
         for pop in Vec::from_iter(pops.cloned()) {
@@ -265,7 +287,10 @@ impl Takeover<'_> {
             let trunks = Vec::from_iter(shared.map(|trunk| trunk.as_str().to_owned()));
             for trunk_ids in trunks.chunks(TRUNKS_PER_ANNOUNCEMENT) {
                 let stream = self.resources.open_guard_stream(pop.clone());
-                let kind = Some(GuardKind::RateInUse(RateInUse { trunk_ids: trunk_ids.to_vec() }));
+                let ends = trunk_ids.iter().filter_map(|id| Some((id.clone(), *ends.get(id)?)));
+                let message =
+                    RateInUse { trunk_ids: trunk_ids.to_vec(), ends_in_ms: ends.collect() };
+                let kind = Some(GuardKind::RateInUse(message));
                 self.resources
                     .send(&Link::Remote(stream.clone()), Kind::Guard(GuardMessage { kind }));
                 self.resources.close_stream(stream);
@@ -290,7 +315,10 @@ impl Takeover<'_> {
     pub(crate) fn handle_rate_in_use(&mut self, pop: &PopId, message: &RateInUse, now: Instant) {
         let trunks = message.trunk_ids.iter().filter_map(|id| TrunkId::new(id).ok());
         for trunk in trunks.filter(|trunk| shared_rate(self.resources, trunk).is_some()) {
-            self.guard.rates.trunk(&trunk, now).others.insert(pop.clone(), now);
+            let end = message.ends_in_ms.get(trunk.as_str());
+            let left = end.map_or(ANNOUNCEMENT_TTL, |ms| Duration::from_millis((*ms).into()));
+            let until = now + left.min(ANNOUNCEMENT_TTL);
+            self.guard.rates.trunk(&trunk, now).others.insert(pop.clone(), until);
         }
     }
 }

@@ -27,7 +27,7 @@ const SIP_QUEUE_MAX: usize = 2_048;
 /// It is fitted at 10,000 calls, so the signaling load only tests the plan at other sizes.
 const STEPS_PER_LEG: f64 = 48.0;
 /// Those of one leg that is taken over. The rest of `takeover_us_per_leg` is charged when it is adopted.
-const STEPS_PER_TAKEOVER: f64 = 20.0;
+const STEPS_PER_TAKEOVER: f64 = 59.0;
 /// A carrier repeats a message that the POP has dropped, with these delays (RFC 3261 §17.1.1.2).
 const T1: Duration = Duration::from_millis(500);
 const RETRANSMISSIONS_MAX: u8 = 6;

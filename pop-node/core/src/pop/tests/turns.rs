@@ -64,18 +64,24 @@ fn a_takeover_begins_with_the_reinvites_of_200_ms() {
 
 #[test]
 fn the_members_of_a_site_share_the_takeover_rate_while_both_use_it() {
-    for (is_other_busy, expected) in [(false, 200), (true, 100)] {
+    // The other member announces itself every 250 ms until `last`, and then says when it will be done.
+    for (last, ends_in_ms, expected) in
+        [(0, None, 200), (2_000, None, 100), (1_000, None, 125), (1_000, Some(100), 190)]
+    {
         let mut world = after(TALK);
         for member in ["sin1", "iad1"] {
             world.declare(member, |pop| (pop.region, pop.site) = ("ap".into(), "sin".into()));
         }
         let trunk = RestoredHalf::read(capsule(&world, "fra1"), world.now).unwrap().trunk;
-        let in_use = proto::call::RateInUse { trunk_ids: vec![trunk.to_string()] };
         let mut sent = 0;
         for step in 0..2_000 {
             let now = world.now + Duration::from_millis(step);
             let mut takeover = world.pop(&pop("sin1")).takeover();
-            if is_other_busy {
+            if step <= last && step % 250 == 0 {
+                let end = ends_in_ms.filter(|_| step == last).map(|ms| (trunk.to_string(), ms));
+                let trunk_ids = vec![trunk.to_string()];
+                let in_use =
+                    proto::call::RateInUse { trunk_ids, ends_in_ms: end.into_iter().collect() };
                 takeover.handle_rate_in_use(&pop("iad1"), &in_use, now);
             }
             sent += i32::from(takeover.use_rate(&trunk, now) && step >= 1_000);
