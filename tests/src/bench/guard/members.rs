@@ -65,11 +65,12 @@ async fn saturate(scene: &Scene, members: &[&str], length: Duration) -> Result<f
 pub(super) async fn run(table: &mut Table, quick: bool) -> Result<()> {
     let length = Duration::from_secs(if quick { 6 } else { 30 });
     let one = saturate(&start(&["fra1"]).await?, &["fra1"], length).await?;
-    let scene = start(&MEMBERS).await?;
-    let ours = saturate(&scene, &MEMBERS, length).await?;
+    let ours = saturate(&start(&MEMBERS).await?, &MEMBERS, length).await?;
     let name = format!("calls that four members answer, at {SHARE} of a core each (peer: one)");
     table.add(Figure { name, peer: Some(one), ours, target: AtLeast(3.2 * one), unit: "/s" });
 
+    // Saturation leaves calls behind that nobody hangs up, and they would count against the limit.
+    let scene = start(&MEMBERS).await?;
     let far = traffic(&scene, "far", &["iad1"], HOLD)?;
     let shares = offer(far, Load::PerSecond(400.0), Duration::from_secs(20)).await?.invites;
     let share = |id| anyhow::Ok(shares.get(&scene.sip(id)?.ip()).copied().unwrap_or(0));
