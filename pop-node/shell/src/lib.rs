@@ -19,6 +19,7 @@ pub mod drops;
 pub mod erase;
 pub mod export;
 pub mod facts;
+mod json;
 pub mod link;
 pub mod log;
 pub mod media;

@@ -11,99 +11,101 @@ use pop_media::media::{
 };
 use pop_media::rtp::xr::VoipMetrics;
 use proto::id::CallId;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::clock::{Clock, rfc3339};
+use crate::json::object;
 
 /// Shows what a leg received, from its beginning, and what is known of the rest of the way.
-pub fn report(report: &QualityReport, clock: &Clock) -> Value {
-    let mut value = json!({
-        "codec": report.codec.map(Codec::name),
-        "received": report.received,
-        "sent": report.sent,
-        "lost": report.lost,
-        "late": report.late,
-        "burst_ratio": rounded(report.burst_ratio),
-        "jitter_ms": millis(report.jitter),
-        "delay_change_ms": report.point.and_then(|point| change(&point)),
-        "remote_lost": report.remote_lost,
-        "remote_jitter_ms": report.remote_jitter.map(millis),
-        "round_trip_ms": report.round_trip.map(millis),
-        "remote": report.remote.map(remote),
-        "playout_ms": millis(report.playout_delay),
-        "played": report.played,
-        "concealed": report.concealed,
-        "repaired": report.repaired,
-        "concealed_ratio": ratio(report.concealed, report.played),
-        "level_dbov": report.level.map(|level| rounded(level.rms_dbov)),
-        "clipped_ratio": report.level.map(|level| rounded(level.clipped)),
-        "silence": report.point.and_then(|point| point.silence).map(|cause| cause.name()),
-        "silent_seconds": rounded(report.summary.silent().as_secs_f64()),
-        "last_silence": report.summary.last_silence().map(|cause| cause.name()),
-        "band": report.band.name(),
-        "r_factor": (report.received > 0).then_some(report.r_factor),
-        "mos": (report.received > 0).then_some(report.mos),
-        "stream": report.stream.as_deref().map(|of| stream(of, clock)),
-        "heard": report.heard.filter(|_| report.sent > 0).map(heard),
-        "as_of": report.reported_at.map(|at| rfc3339(clock.wall(at))),
-    });
-    summarize(&mut value, &report.summary, clock);
-    value
+pub fn report(report: &QualityReport, clock: &Clock) -> impl Serialize + use<> {
+    object! {
+        codec: report.codec.map(Codec::name),
+        received: report.received,
+        sent: report.sent,
+        lost: report.lost,
+        late: report.late,
+        burst_ratio: rounded(report.burst_ratio),
+        jitter_ms: millis(report.jitter),
+        delay_change_ms: report.point.and_then(|point| change(&point)),
+        remote_lost: report.remote_lost,
+        remote_jitter_ms: report.remote_jitter.map(millis),
+        round_trip_ms: report.round_trip.map(millis),
+        remote: report.remote.map(remote),
+        playout_ms: millis(report.playout_delay),
+        played: report.played,
+        concealed: report.concealed,
+        repaired: report.repaired,
+        concealed_ratio: ratio(report.concealed, report.played),
+        level_dbov: report.level.map(|level| rounded(level.rms_dbov)),
+        clipped_ratio: report.level.map(|level| rounded(level.clipped)),
+        silence: report.point.and_then(|point| point.silence).map(|cause| cause.name()),
+        silent_seconds: rounded(report.summary.silent().as_secs_f64()),
+        last_silence: report.summary.last_silence().map(|cause| cause.name()),
+        band: report.band.name(),
+        r_factor: (report.received > 0).then_some(report.r_factor),
+        mos: (report.received > 0).then_some(report.mos),
+        stream: report.stream.as_deref().map(|of| stream(of, clock)),
+        heard: report.heard.filter(|_| report.sent > 0).map(heard),
+        as_of: report.reported_at.map(|at| rfc3339(clock.wall(at))),
+        #[serde(flatten)]
+        summary: summarize(&report.summary, clock),
+    }
 }
 
 /// Shows what the peer says in RTCP XR.
-fn remote(voip: VoipMetrics) -> Value {
+fn remote(voip: VoipMetrics) -> impl Serialize {
     let share = |byte: u8| rounded(f64::from(byte) / 256.0);
     let mos = |tenths: u8| f64::from(tenths) / 10.0;
-    json!({
-        "loss": share(voip.loss_rate),
-        "discarded": share(voip.discard_rate),
-        "burst_density": share(voip.burst_density),
-        "burst_ms": voip.burst_ms,
-        "playout_ms": voip.playout_ms,
-        "r_factor": voip.r_factor,
-        "mos_listening": voip.mos_lq.map(mos),
-        "mos_conversation": voip.mos_cq.map(mos),
-    })
+    object! {
+        loss: share(voip.loss_rate),
+        discarded: share(voip.discard_rate),
+        burst_density: share(voip.burst_density),
+        burst_ms: voip.burst_ms,
+        playout_ms: voip.playout_ms,
+        r_factor: voip.r_factor,
+        mos_listening: voip.mos_lq.map(mos),
+        mos_conversation: voip.mos_cq.map(mos),
+    }
 }
 
-fn stream(report: &StreamReport, clock: &Clock) -> Value {
-    let mut value = json!({
-        "peer": report.peer.as_str(),
-        "received": report.received,
-        "lost": report.lost,
-        "late": report.late,
-        "burst_ratio": rounded(report.burst_ratio),
-        "jitter_ms": millis(report.jitter),
-        "delay_change_ms": report.point.and_then(|point| change(&point)),
-        "played": report.played,
-        "concealed": report.concealed,
-        "concealed_ratio": ratio(report.concealed, report.played),
-        "silence": report.point.and_then(|point| point.silence).map(|cause| cause.name()),
-        "r_factor": (report.received > 0).then_some(report.r_factor),
-        "mos": (report.received > 0).then_some(report.mos),
-    });
-    summarize(&mut value, &report.summary, clock);
-    value
+fn stream(report: &StreamReport, clock: &Clock) -> impl Serialize + use<> {
+    object! {
+        peer: report.peer.as_str().to_owned(),
+        received: report.received,
+        lost: report.lost,
+        late: report.late,
+        burst_ratio: rounded(report.burst_ratio),
+        jitter_ms: millis(report.jitter),
+        delay_change_ms: report.point.and_then(|point| change(&point)),
+        played: report.played,
+        concealed: report.concealed,
+        concealed_ratio: ratio(report.concealed, report.played),
+        silence: report.point.and_then(|point| point.silence).map(|cause| cause.name()),
+        r_factor: (report.received > 0).then_some(report.r_factor),
+        mos: (report.received > 0).then_some(report.mos),
+        #[serde(flatten)]
+        summary: summarize(&report.summary, clock),
+    }
 }
 
-fn heard(report: EndToEndReport) -> Value {
-    json!({
-        "loss": rounded(report.loss),
-        "delay_ms": millis(report.delay),
-        "r_factor": report.r_factor,
-        "mos": report.mos,
-    })
+fn heard(report: EndToEndReport) -> impl Serialize {
+    object! {
+        loss: rounded(report.loss),
+        delay_ms: millis(report.delay),
+        r_factor: report.r_factor,
+        mos: report.mos,
+    }
 }
 
-/// Adds what the points came to.
-fn summarize(value: &mut Value, summary: &Summary, clock: &Clock) {
+/// Shows what the points came to.
+fn summarize(summary: &Summary, clock: &Clock) -> impl Serialize + use<> {
     let worst = summary.worst();
-    let mut add =
-        |name: &str, what: Value| value.as_object_mut().map(|o| o.insert(name.into(), what));
-    add("mos_min", json!(worst.and_then(|worst| worst.mos)));
-    add("mos_median", json!(summary.median_mos().map(rounded)));
-    add("worst", json!(worst.map(|worst| point(&worst, clock))));
+    object! {
+        mos_min: worst.and_then(|worst| worst.mos),
+        mos_median: summary.median_mos().map(rounded),
+        worst: worst.map(|worst| point(&worst, clock)),
+    }
 }
 
 /// Shows a call that goes on, or when and why it ended.

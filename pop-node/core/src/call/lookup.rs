@@ -1,6 +1,4 @@
 //! Indexes of the stored halves: by call id, and of those that have changed.
-//!
-//! `Calls` removes a half here before it changes, and inserts it again afterwards.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -23,35 +21,38 @@ pub(crate) struct Lookup {
     pub(crate) reads: std::cell::Cell<usize>,
 }
 
-fn unlisted_ids(call: &Call) -> impl Iterator<Item = CallId> {
-    let half = &call.half;
-    let of_program = half.program.as_ref().map(|program| program.call_id(half));
-    let parents = half.record.details.parent.into_iter().chain(of_program);
-    parents.filter(|id| *id != half.call_id).chain((!half.counts()).then_some(half.call_id))
+/// The ids under which a half is found.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Ids {
+    listed: Option<CallId>,
+    unlisted: [Option<CallId>; 3],
+}
+
+impl Ids {
+    pub(super) fn of(call: &Call) -> Self {
+        let half = &call.half;
+        let of_program = half.program.as_ref().map(|program| program.call_id(half));
+        let [parent, of_program] =
+            [half.record.details.parent, of_program].map(|id| id.filter(|id| *id != half.call_id));
+        Self {
+            listed: half.counts().then_some(half.call_id),
+            unlisted: [parent, of_program, (!half.counts()).then_some(half.call_id)],
+        }
+    }
 }
 
 impl Lookup {
-    pub(super) fn insert(&mut self, call: &Call) {
-        let key = call.half.key;
-        if call.half.counts() {
-            self.listed.insert((call.half.call_id, key));
+    pub(super) fn update(&mut self, key: CallKey, before: Ids, after: Ids) {
+        if before != after {
+            if let Some(id) = before.listed {
+                self.listed.remove(&(id, key));
+            }
+            for id in before.unlisted.into_iter().flatten() {
+                self.unlisted.remove(&(id, key));
+            }
+            self.listed.extend(after.listed.map(|id| (id, key)));
+            self.unlisted.extend(after.unlisted.into_iter().flatten().map(|id| (id, key)));
         }
-        self.unlisted.extend(unlisted_ids(call).map(|id| (id, key)));
-        self.note_change(key);
-    }
-
-    pub(super) fn remove(&mut self, call: &Call) {
-        let key = call.half.key;
-        if call.half.counts() {
-            self.listed.remove(&(call.half.call_id, key));
-        }
-        for id in unlisted_ids(call) {
-            self.unlisted.remove(&(id, key));
-        }
-        self.note_change(key);
-    }
-
-    fn note_change(&mut self, key: CallKey) {
         if let Some(changed) = &mut self.changed {
             changed.insert(key);
         }
@@ -86,7 +87,7 @@ impl Lookup {
     #[cfg(test)]
     pub(crate) fn assert_matches<'a>(&self, calls: impl Iterator<Item = &'a Call>) {
         let mut rebuilt = Self::default();
-        calls.for_each(|call| rebuilt.insert(call));
+        calls.for_each(|call| rebuilt.update(call.half.key, Ids::default(), Ids::of(call)));
         assert_eq!((&self.listed, &self.unlisted), (&rebuilt.listed, &rebuilt.unlisted));
     }
 }

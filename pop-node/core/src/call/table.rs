@@ -6,6 +6,7 @@ use proto::call::call_message::Kind;
 use proto::id::PopId;
 use proto::time::Instant;
 
+use super::lookup::Ids;
 use super::{Call, Input, LinkInput, Name, Phase, State, TakeoverHooks};
 use crate::resources::{CallKey, Link, Resources};
 
@@ -14,15 +15,49 @@ pub(crate) struct Calls {
     /// They are boxed because the nodes of a map are half empty.
     calls: BTreeMap<CallKey, Box<Call>>,
     deadlines: BTreeSet<(Instant, CallKey)>,
-    /// The number of stored halves that are [`is_active`].
+    /// The number of stored halves that are not yet over for their users.
     active: usize,
     pub(crate) lookup: super::lookup::Lookup,
     /// The stored halves that wait for their other half.
     orphans: BTreeSet<CallKey>,
 }
 
-fn is_active(call: &Call) -> bool {
-    call.half.counts() && call.phase() != Phase::Ending
+/// What the indexes have of a half.
+#[derive(Debug, Default, Clone, Copy)]
+struct Entries {
+    deadline: Option<Instant>,
+    is_active: bool,
+    is_orphan: bool,
+    ids: Ids,
+}
+
+impl Entries {
+    fn of(call: &Call) -> Self {
+        Self {
+            deadline: call.deadline(),
+            is_active: call.half.counts() && call.phase() != Phase::Ending,
+            is_orphan: call.is_orphan(),
+            ids: Ids::of(call),
+        }
+    }
+}
+
+/// Tells those who follow a half that it may have changed. Returns `None` if it is over.
+fn note_change(
+    call: &mut Call,
+    resources: &mut Resources,
+    hooks: &mut dyn TakeoverHooks,
+) -> Option<Entries> {
+    call.half.update_cost(resources);
+    call.update_browser(resources);
+    let key = call.half.key;
+    let answered = call.phase() == Phase::Answered && call.half.is_guarded();
+    hooks.touch(Name::of(&call.half), key, answered);
+    if call.is_over() {
+        resources.index.forget(key);
+        return None;
+    }
+    Some(Entries::of(call))
 }
 
 impl Call {
@@ -79,20 +114,36 @@ impl Calls {
         hooks: &mut dyn TakeoverHooks,
         now: Instant,
     ) {
-        let Some(mut call) = self.take(key) else { return };
+        let Some(call) = self.calls.get_mut(&key) else { return };
+        let before = Entries::of(call);
         call.handle(input, resources, hooks, now);
-        self.keep(call, resources, hooks);
+        let after = note_change(call, resources, hooks);
+        if after.is_none() {
+            self.calls.remove(&key);
+        }
+        self.reindex(key, before, after.unwrap_or_default());
+    }
+
+    fn reindex(&mut self, key: CallKey, before: Entries, after: Entries) {
+        if let Some(at) = before.deadline.filter(|_| before.deadline != after.deadline) {
+            self.deadlines.remove(&(at, key));
+        }
+        // `poll_due` may have taken one that has not changed.
+        self.deadlines.extend(after.deadline.map(|at| (at, key)));
+        if after.is_orphan {
+            self.orphans.insert(key);
+        } else {
+            self.orphans.remove(&key);
+        }
+        self.active =
+            (self.active + usize::from(after.is_active)).saturating_sub(before.is_active.into());
+        self.lookup.update(key, before.ids, after.ids);
     }
 
     /// Takes a half out for a change that may move its deadline; [`keep`](Self::keep) puts it back.
     pub(crate) fn take(&mut self, key: CallKey) -> Option<Box<Call>> {
         let call = self.calls.remove(&key)?;
-        self.lookup.remove(&call);
-        self.orphans.remove(&key);
-        self.active = self.active.saturating_sub(usize::from(is_active(&call)));
-        if let Some(at) = call.deadline() {
-            self.deadlines.remove(&(at, key));
-        }
+        self.reindex(key, Entries::of(&call), Entries::default());
         Some(call)
     }
 
@@ -103,23 +154,11 @@ impl Calls {
         resources: &mut Resources,
         hooks: &mut dyn TakeoverHooks,
     ) {
-        call.half.update_cost(resources);
-        call.update_browser(resources);
         let key = call.half.key;
-        let answered = call.phase() == Phase::Answered && call.half.is_guarded();
-        hooks.touch(Name::of(&call.half), key, answered);
-        if call.is_over() {
-            return resources.index.forget(key);
+        if let Some(entries) = note_change(&mut call, resources, hooks) {
+            self.reindex(key, Entries::default(), entries);
+            self.calls.insert(key, call);
         }
-        if let Some(at) = call.deadline() {
-            self.deadlines.insert((at, key));
-        }
-        if call.is_orphan() {
-            self.orphans.insert(key);
-        }
-        self.active += usize::from(is_active(&call));
-        self.lookup.insert(&call);
-        self.calls.insert(key, call);
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {

@@ -149,8 +149,8 @@ impl Takeover<'_> {
         while feed.has_room()
             && let Some(name) = feed.pending.pop_first()
         {
-            let Some(capsule) = self.capsule_of(name, changed, now) else { continue };
-            let Some(capsule) = fit(capsule) else {
+            let Some(capsule) = self.encode_capsule(name, changed, now) else { continue };
+            let Some(capsule) = capsule else {
                 self.resources.counters.refuse(Refusal::CapsuleTooLong);
                 continue;
             };
@@ -167,16 +167,28 @@ impl Takeover<'_> {
         }
     }
 
-    fn capsule_of(&self, name: Name, changed: &Capsules, now: Instant) -> Option<Capsule> {
+    /// Returns `None` if the half has no capsule, and `Some(None)` if that is too long.
+    fn encode_capsule(
+        &self,
+        name: Name,
+        changed: &Capsules,
+        now: Instant,
+    ) -> Option<Option<Vec<u8>>> {
         let own = self.guard.own.get(&name)?;
-        let mut capsule = match changed.get(&own.key()) {
-            Some(capsule) => Capsule::clone(capsule),
-            None => self.calls.get(&own.key())?.capsule()?,
+        let stamp = |capsule| Capsule {
+            guardians: list(&own.guardians),
+            version: own.version,
+            now_ms: now.as_millis(),
+            ..capsule
         };
-        capsule.guardians = list(&own.guardians);
-        capsule.version = own.version;
-        capsule.now_ms = now.as_millis();
-        Some(capsule)
+        if let Some(encoded) = changed.get(&own.key()) {
+            // Protobuf merges messages that are concatenated.
+            let bytes = [&encoded.bytes[..], &stamp(Capsule::default()).encode_to_vec()].concat();
+            if bytes.len() <= encoded.bytes_max {
+                return Some(Some(bytes));
+            }
+        }
+        Some(fit(stamp(self.calls.get(&own.key())?.capsule()?)))
     }
 
     /// A guardian has a capsule, or forgot one.

@@ -56,11 +56,24 @@ pub(super) struct GuardianState {
     pub(super) ruled_out: bool,
 }
 
-/// Hashes a half without the fields that differ each time it is sent.
-fn hash(capsule: &Capsule) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    hasher.write(&capsule.encode_to_vec());
-    hasher.finish()
+/// A capsule without the fields that differ each time it is sent.
+#[derive(Debug)]
+pub(super) struct EncodedCapsule {
+    pub(super) bytes: Vec<u8>,
+    /// With those fields it may be this long.
+    pub(super) bytes_max: usize,
+}
+
+impl EncodedCapsule {
+    fn new(capsule: &Capsule) -> Self {
+        Self { bytes: capsule.encode_to_vec(), bytes_max: super::bytes_max(capsule) }
+    }
+
+    fn hash(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(&self.bytes);
+        hasher.finish()
+    }
 }
 
 impl Takeover<'_> {
@@ -72,7 +85,8 @@ impl Takeover<'_> {
         let Some((name, capsule)) = current else { return self.unguard(key) };
         let joined = self.calls.get(&key).is_some_and(|call| call.half.unjoined().is_none());
         let trunks = trunks(self.calls, key);
-        let hash = hash(&capsule);
+        let encoded = EncodedCapsule::new(&capsule);
+        let hash = encoded.hash();
         let basis = ChoiceInputs {
             pops: self.guard.pops,
             peer: PopId::new(&capsule.peer).ok(),
@@ -84,12 +98,12 @@ impl Takeover<'_> {
             self.unguard(key);
         }
         self.guard.names.insert(key, name);
-        let before = self.guard.own.remove(&name).filter(|own| own.key == key);
-        let stay = before.as_ref().is_some_and(|own| own.chosen == basis);
-        if stay && before.as_ref().is_some_and(|own| own.hash == hash) {
-            self.guard.own.extend(before.map(|own| (name, own)));
+        let staying = self.guard.own.get(&name).filter(|own| own.key == key && own.chosen == basis);
+        if staying.is_some_and(|own| own.hash == hash) {
             return;
         }
+        let stay = staying.is_some();
+        let before = self.guard.own.remove(&name).filter(|own| own.key == key);
         let unchanged = before.as_ref().filter(|own| own.hash == hash);
         let unchanged = unchanged.map(|own| (own.version, list(&own.guardians)));
         let has_reached_first = before.as_ref().is_some_and(|own| own.has_reached_first);
@@ -117,7 +131,7 @@ impl Takeover<'_> {
         };
         own.recount();
         self.guard.own.insert(name, own);
-        changed.insert(key, Box::new(capsule));
+        changed.insert(key, encoded);
     }
 
     /// The half is over, or another's.
@@ -199,7 +213,7 @@ fn keep_state(pop: PopId, epoch: Epoch, had: &mut Vec<GuardianState>) -> Guardia
 }
 
 /// Capsules built in this turn: each guardian gets a copy, which is cheaper than building another.
-pub(super) type Capsules = BTreeMap<CallKey, Box<Capsule>>;
+pub(super) type Capsules = BTreeMap<CallKey, EncodedCapsule>;
 
 fn named(call: &Call) -> Option<(Name, Capsule)> {
     Some((Name::of(&call.half), call.capsule()?))

@@ -146,6 +146,7 @@ pub(super) struct Leg {
     pub(super) last_packet: Option<Instant>,
     /// Packets sent up to the last sender report.
     pub(super) reported_packets: u64,
+    pub(super) has_sent_rtcp: bool,
     /// The next report is due then.
     pub(super) report: Instant,
     /// When the shared port next checks whether the peer is still sending.
@@ -173,6 +174,7 @@ impl Leg {
             monitor: Monitor::begin(now),
             last_packet: None,
             reported_packets: 0,
+            has_sent_rtcp: false,
             report,
             silence_check: None,
         }

@@ -237,6 +237,10 @@ impl Media {
     pub(super) fn send_rtcp(&mut self, id: LegId, bye: bool, now: Instant) {
         let Some(leg) = self.legs.get_mut(&id) else { return };
         let Some((dst, mux)) = leg.rtcp_remote() else { return };
+        // A source that the peer has never seen sends no BYE (RFC 3550 §6.3.7).
+        if !std::mem::replace(&mut leg.has_sent_rtcp, true) && bye && leg.outgoing.packets == 0 {
+            return;
+        }
         let mut bytes = compound(leg, &self.config.cname, bye, now);
         if let Some(secure) = leg.secure.get() {
             if let Err(reason) = secure.protect(&mut bytes, true) {

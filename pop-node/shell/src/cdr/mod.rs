@@ -6,6 +6,7 @@
 
 mod copies;
 mod failures;
+mod line;
 pub(crate) mod price;
 mod provisional;
 pub(crate) mod search;
@@ -20,13 +21,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use app_core::call_params::describe_check;
 use pop_core::call::{Cdr, CdrRole};
 use pop_core::caps::Alarm;
-use pop_media::codec::Codec;
-use proto::call::SipSide;
 use proto::e164::E164;
-use proto::id::{CallId, PopId, TrunkId};
-use serde_json::{Value, json};
+use proto::id::{CallId, PopId};
+use serde_json::json;
 use tokio::sync::oneshot;
 
 pub use self::copies::{Copies, PendingCopy};
@@ -35,7 +35,6 @@ use self::provisional::{Journal, Record};
 use crate::clock::{Clock, rfc3339};
 use crate::drops::{Drops, Reason};
 use crate::outbox::{CALL_EGRESS_ENDED, CALL_ENDED, Event, FRAUD_ALARM, Outbox};
-use crate::quality;
 
 /// Up to this many entries may wait for the disk, two for most calls: ten seconds of the busiest POP.
 const QUEUE_MAX: usize = 8_192;
@@ -114,7 +113,7 @@ impl Writer {
     /// Writes one record, soon, and logs it if the call failed. Returns its copy if it is billed.
     pub fn write(&mut self, cdr: &Cdr, is_provisional: bool) -> Option<PendingCopy> {
         self.failures.log(cdr);
-        let line = format!("{}\n", to_json(cdr, &self.clock));
+        let line = line::write(cdr, &self.clock);
         let mut copy =
             (cdr.role != CdrRole::Egress).then(|| PendingCopy::new(cdr.call_id, line.clone()));
         // An app does not wait: it bills nothing, and a dialler needs to know at once.
@@ -193,7 +192,9 @@ impl Writer {
             "cause": cdr.cause.name(),
             "status": cdr.status,
         });
-        add_check(&mut data, cdr);
+        if let Some((fields, check)) = data.as_object_mut().zip(cdr.details.check.as_deref()) {
+            fields.extend(describe_check(check));
+        }
         // The rules were those of the number that has forwarded the call.
         if let Some(fields) = data.as_object_mut().filter(|_| cdr.details.diverted_by.is_some()) {
             fields.remove("screening");
@@ -335,77 +336,6 @@ fn append(path: &Path, lines: &[u8]) -> io::Result<()> {
     }
 }
 
-fn to_json(cdr: &Cdr, clock: &Clock) -> Value {
-    let wall = |at| rfc3339(clock.wall(at));
-    let quality = |report| quality::report(report, clock);
-    let side = |side: &SipSide| {
-        let mut fields = json!({ "call_id": side.call_id, "from": side.from, "to": side.to });
-        if let Some(fields) = fields.as_object_mut().filter(|_| !side.signature.is_empty()) {
-            fields.insert("signature".into(), side.signature.as_str().into());
-        }
-        fields
-    };
-    let mut record = json!({
-        "call_id": cdr.call_id.to_string(),
-        "pop": cdr.pop.as_str(),
-        "role": role(cdr.role),
-        "peer": cdr.peer.as_ref().map(PopId::as_str),
-        "from": cdr.from.as_ref().map(E164::as_str),
-        "to": cdr.to.as_str(),
-        "trunk_in": cdr.trunk_in.as_ref().map(TrunkId::as_str),
-        "trunk_out": cdr.trunk_out.as_ref().map(TrunkId::as_str),
-        "started": wall(cdr.started),
-        "ringing": cdr.ringing.map(wall),
-        "answered": cdr.answered.map(wall),
-        "ended": wall(cdr.ended),
-        "talk_seconds": cdr.answered.map(|at| cdr.ended.since(at).as_secs_f64()),
-        "cause": cdr.cause.name(),
-        "status": cdr.status,
-        "q850": cdr.q850(),
-        "withheld": cdr.details.withheld,
-        "sip_in": cdr.details.side_in.as_ref().map(side),
-        "sip_out": cdr.details.side_out.as_ref().map(side),
-        "price": price::of_call(cdr),
-        "attempts": cdr.attempts,
-        "moved_from": cdr.moved_from.as_ref().map(PopId::as_str),
-        "codec_in": cdr.codec_in.map(Codec::name),
-        "codec_out": cdr.codec_out.map(Codec::name),
-    });
-    // The macro would copy these, and they are most of a record.
-    if let Some(fields) = record.as_object_mut() {
-        if let Some(trunk) = &cdr.details.diverted_by {
-            fields.insert("diverted_by".into(), trunk.as_str().into());
-            fields.insert(
-                "transferred_from".into(),
-                cdr.details.transferred_from.map(|id| id.to_string()).into(),
-            );
-        }
-        if let Some(app) = &cdr.details.app {
-            fields.insert("app".into(), app.as_str().into());
-            fields.insert(
-                "parent_call_id".into(),
-                cdr.details.parent.map(|id| id.to_string()).into(),
-            );
-        }
-        if cdr.details.moved_without_media {
-            fields.insert("moved_without_media".into(), true.into());
-        }
-        fields.insert("quality_in".into(), cdr.quality_in.as_ref().map(quality).into());
-        fields.insert("quality_out".into(), cdr.quality_out.as_ref().map(quality).into());
-    }
-    if let Some(fields) = record.as_object_mut().filter(|_| cdr.details.lacks_checkpoint) {
-        fields.insert("ingress_lost".into(), true.into());
-    }
-    add_check(&mut record, cdr);
-    record
-}
-
-fn add_check(record: &mut Value, cdr: &Cdr) {
-    if let Some((fields, check)) = record.as_object_mut().zip(cdr.details.check.as_deref()) {
-        fields.extend(app_core::call_params::describe_check(check));
-    }
-}
-
 /// Returns which part of the call a POP has, in records and on the status page.
 pub const fn role(role: CdrRole) -> &'static str {
     match role {
@@ -418,8 +348,11 @@ pub const fn role(role: CdrRole) -> &'static str {
 #[cfg(test)]
 mod tests {
     use pop_core::call::{CalledParty, EndCause};
+    use pop_media::codec::Codec;
     use pop_media::media::QualityReport;
+    use proto::id::TrunkId;
     use proto::time::Instant;
+    use serde_json::Value;
 
     use super::*;
 
@@ -447,6 +380,10 @@ mod tests {
             quality_out: None,
             details: pop_core::call::Details::default(),
         }
+    }
+
+    pub(super) fn to_json(cdr: &Cdr) -> Value {
+        serde_json::from_str(&line::write(cdr, &Clock::start())).unwrap()
     }
 
     #[test]

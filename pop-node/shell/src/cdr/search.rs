@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn no_line_is_lost_between_blocks() {
-        let record = crate::cdr::to_json(&crate::cdr::tests::cdr(), &crate::clock::Clock::start());
+        let record = crate::cdr::tests::to_json(&crate::cdr::tests::cdr());
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("cdr.jsonl.1"), format!("{record}\n").repeat(2_000) + "{\"torn")
             .unwrap();
@@ -211,8 +211,7 @@ mod tests {
 
     #[test]
     fn a_record_that_ended_long_before_its_neighbours_hides_none_of_them() {
-        let mut record =
-            crate::cdr::to_json(&crate::cdr::tests::cdr(), &crate::clock::Clock::start());
+        let mut record = crate::cdr::tests::to_json(&crate::cdr::tests::cdr());
         let mut line = |ended: &str| {
             record["ended"] = ended.into();
             format!("{record}\n")
@@ -242,7 +241,7 @@ mod tests {
         let parent = proto::id::CallId([8; 16]);
         cdr.details.app = Some("shop".into());
         cdr.details.parent = Some(parent);
-        let record = crate::cdr::to_json(&cdr, &crate::clock::Clock::start());
+        let record = crate::cdr::tests::to_json(&cdr);
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("cdr.jsonl"), format!("{record}\n")).unwrap();
         for text in ["+4930123456", &cdr.call_id.to_string(), &format!("CA{parent}"), ""] {

@@ -27,7 +27,8 @@ pub(super) struct Poll {
     /// The sockets that are read by the clock.
     paced: OwnedFd,
     is_paced_muted: bool,
-    wake: Arc<OwnedFd>,
+    /// Closing it would discard a pending wake-up.
+    _wake: Arc<OwnedFd>,
 }
 
 /// What has something to read.
@@ -63,11 +64,7 @@ impl Waker {
                 return Ok(());
             }
         };
-        // EAGAIN: the counter is full, so the other side is awake.
-        match rustix::io::write(&**counter, &1_u64.to_ne_bytes()) {
-            Ok(_) | Err(rustix::io::Errno::AGAIN) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        Ok(rustix::io::write(&**counter, &1_u64.to_ne_bytes()).map(drop)?)
     }
 }
 
@@ -75,10 +72,11 @@ impl Poll {
     pub(super) fn new() -> io::Result<(Self, Waker)> {
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         let wake = Arc::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?);
-        epoll::add(&epoll, &wake, EventData::new_u64(WAKE), EventFlags::IN)?;
+        // Each write is an edge, so the counter is never read. It cannot fill in centuries.
+        epoll::add(&epoll, &wake, EventData::new_u64(WAKE), EventFlags::IN | EventFlags::ET)?;
         let paced = epoll::create(CreateFlags::CLOEXEC)?;
         epoll::add(&epoll, &paced, EventData::new_u64(PACED), EventFlags::IN)?;
-        Ok((Self { epoll, paced, is_paced_muted: false, wake: wake.clone() }, Waker::Thread(wake)))
+        Ok((Self { epoll, paced, is_paced_muted: false, _wake: wake.clone() }, Waker::Thread(wake)))
     }
 
     /// Reports `socket` as `token` from now on, until it is closed.
@@ -147,21 +145,13 @@ impl Poll {
         epoll::wait(&self.epoll, spare_capacity(&mut events.0), timeout.as_ref())?;
         for event in &events.0 {
             match event.data.u64() {
-                WAKE => self.woken()?,
+                WAKE => {}
                 PACED => ready.has_paced = true,
                 token @ OVERLAY..PACED => ready.upstreams.extend(u8::try_from(token - OVERLAY)),
                 token => ready.tokens.push(token),
             }
         }
         Ok(())
-    }
-
-    fn woken(&self) -> io::Result<()> {
-        let mut counter = [0; 8];
-        match rustix::io::read(&*self.wake, &mut counter) {
-            Ok(_) | Err(rustix::io::Errno::AGAIN) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
     }
 }
 

@@ -20,6 +20,7 @@ mod udp;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -35,6 +36,7 @@ use proto::time::Instant;
 pub use status::{FiguresReader, Inspection, Status, StatusRequest};
 pub use tcp::Tcp;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Sleep;
 pub use udp::Udp;
 
 use crate::clock::{Clock, unix_ms};
@@ -197,9 +199,14 @@ impl Signaling {
         self.outputs.udp.follow_trunks(self.pop.view());
         self.outputs.cdr.outbox().follow(self.pop.view());
         self.follow_members(self.clock.now());
+        // One timer serves all turns, because most do not move it.
+        let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
         loop {
             let due = self.wake();
-            let event = self.next().await;
+            if let Some(due) = due.map(Into::into).filter(|due| *due != timer.deadline()) {
+                timer.as_mut().reset(due);
+            }
+            let event = self.next(timer.as_mut(), due.is_some()).await;
             self.detect_pause(due);
             let control_began = matches!(event, Event::Control(_)).then(|| self.clock.now());
             self.apply(event);
@@ -233,8 +240,7 @@ impl Signaling {
 
     /// Waits for the next event, most urgent first. SIP is last: it is the one source that anybody
     /// can flood.
-    async fn next(&mut self) -> Event {
-        let wake = self.wake();
+    async fn next(&mut self, timer: Pin<&mut Sleep>, is_timer_set: bool) -> Event {
         let stopping = self.pop.is_stopping();
         let may_send = self.muted.is_none();
         let idle_at = self.pop.poll_idle().map(|at| self.clock.deadline(at));
@@ -245,7 +251,7 @@ impl Signaling {
             // Priority 1 is the end.
             limit = &mut inputs.stop, if !stopping => Event::Stop(limit.unwrap_or_default()),
             // Priority 2 is timers: late ones make everything later.
-            () = sleep_until(wake) => Event::Timer,
+            () = timer, if is_timer_set => Event::Timer,
             // Priority 3 is routes and epochs, which come before the calls that need them. A burst of
             // them takes breaks.
             Some(event) = inputs.control.recv(), if !is_on_break => Event::Control(event),
@@ -269,7 +275,6 @@ impl Signaling {
     }
 
     fn wake(&self) -> Option<std::time::Instant> {
-        let now = self.clock.now();
         if let Some(until) = self.muted {
             return Some(
                 self.clock
@@ -279,7 +284,7 @@ impl Signaling {
         if self.more {
             return Some(std::time::Instant::now());
         }
-        let retry = (!self.held.is_empty()).then(|| now + MEDIA_RETRY);
+        let retry = (!self.held.is_empty()).then(|| self.clock.now() + MEDIA_RETRY);
         let core = self.pop.poll_timeout();
         proto::time::earlier(proto::time::earlier(core, self.publish), retry)
             .map(|at| self.clock.deadline(at))

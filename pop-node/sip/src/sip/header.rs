@@ -143,8 +143,10 @@ impl HeaderName {
         lex::is_token(name)
     }
 
-    pub(super) fn from_text(name: Text) -> Self {
-        Self::known(name.as_bytes()).unwrap_or(Self::Other(name))
+    /// Parses `name`, a subslice of `whole`.
+    pub(super) fn parse(whole: &Bytes, name: &[u8]) -> Option<Self> {
+        let other = || Text::slice(whole, name).ok().filter(|_| Self::is_valid(name));
+        Self::known(name).or_else(|| other().map(Self::Other))
     }
 
     /// Returns true for headers that we split into one entry per value, so that the topmost is the first
@@ -161,7 +163,7 @@ impl HeaderName {
 
 impl PartialEq for HeaderName {
     fn eq(&self, other: &Self) -> bool {
-        self.as_str().eq_ignore_ascii_case(other.as_str())
+        same(self, other)
     }
 }
 
@@ -192,6 +194,10 @@ pub struct Headers {
 impl Headers {
     pub const fn new() -> Self {
         Self { entries: Vec::new() }
+    }
+
+    pub(super) fn with_usual_capacity() -> Self {
+        Self { entries: Vec::with_capacity(12) }
     }
 
     /// Returns the first value of `name`.
@@ -281,11 +287,11 @@ impl Headers {
     }
 
     pub fn from_tag(&self) -> Option<Text> {
-        self.from()?.tag()
+        NameAddr::parse_tag(self.get(&HeaderName::From)?)
     }
 
     pub fn to_tag(&self) -> Option<Text> {
-        self.to()?.tag()
+        NameAddr::parse_tag(self.get(&HeaderName::To)?)
     }
 
     pub fn call_id(&self) -> Option<Text> {
@@ -409,7 +415,7 @@ pub struct HeaderValue(Bytes);
 
 impl From<Bytes> for HeaderValue {
     fn from(value: Bytes) -> Self {
-        if value.iter().any(|byte| matches!(byte, b'\r' | b'\n')) {
+        if memchr::memchr2(b'\r', b'\n', &value).is_some() {
             let clean = |byte: &u8| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte };
             return Self(value.iter().map(clean).collect());
         }

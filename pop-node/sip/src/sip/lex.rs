@@ -36,6 +36,11 @@ fn split_at_byte(bytes: &[u8], at: usize) -> (&[u8], &[u8]) {
     (head, tail.get(1..).unwrap_or_default())
 }
 
+/// Splits at the first line feed. Lines are long enough for a vectorised search.
+pub(super) fn split_line(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    Some(split_at_byte(bytes, memchr::memchr(b'\n', bytes)?))
+}
+
 /// Splits at the first `separator`.
 pub(super) fn split_once(bytes: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
     let at = bytes.iter().position(|byte| *byte == separator)?;

@@ -1,6 +1,6 @@
 //! Requests and responses (RFC 3261 §7) and their wire form.
 
-use std::fmt;
+use std::fmt::{self, Write as _};
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -143,8 +143,8 @@ impl Request {
     }
 
     pub fn serialize(&self) -> Bytes {
-        let mut out = BytesMut::with_capacity(512 + self.body.len());
-        out.put_slice(format!("{} {} SIP/2.0\r\n", self.method, self.uri).as_bytes());
+        let mut out = allocate(&self.headers, &self.body);
+        let _ = write!(out, "{} {} SIP/2.0\r\n", self.method, self.uri);
         write_rest(&mut out, &self.headers, &self.body);
         out.freeze()
     }
@@ -235,8 +235,8 @@ impl Response {
     }
 
     pub fn serialize(&self) -> Bytes {
-        let mut out = BytesMut::with_capacity(512 + self.body.len());
-        out.put_slice(format!("SIP/2.0 {} ", self.status).as_bytes());
+        let mut out = allocate(&self.headers, &self.body);
+        let _ = write!(out, "SIP/2.0 {} ", self.status);
         out.extend(self.reason.iter().filter(|byte| !matches!(byte, b'\r' | b'\n')));
         out.put_slice(b"\r\n");
         write_rest(&mut out, &self.headers, &self.body);
@@ -253,6 +253,12 @@ fn set_body(headers: &mut Headers, old: &mut Bytes, content_type: &'static str, 
     *old = body;
 }
 
+/// Returns room for a message with a usual start line. It grows if need be, so writing does not fail.
+fn allocate(headers: &Headers, body: &Bytes) -> BytesMut {
+    let lines = headers.iter().map(|header| header.name.as_str().len() + header.value.len() + 4);
+    BytesMut::with_capacity(96 + lines.sum::<usize>() + body.len())
+}
+
 fn write_rest(out: &mut BytesMut, headers: &Headers, body: &Bytes) {
     for header in headers.iter() {
         if header.name == HeaderName::ContentLength {
@@ -263,7 +269,7 @@ fn write_rest(out: &mut BytesMut, headers: &Headers, body: &Bytes) {
         out.put_slice(&header.value);
         out.put_slice(b"\r\n");
     }
-    out.put_slice(format!("Content-Length: {}\r\n\r\n", body.len()).as_bytes());
+    let _ = write!(out, "Content-Length: {}\r\n\r\n", body.len());
     out.put_slice(body);
 }
 

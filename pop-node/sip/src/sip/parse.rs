@@ -12,7 +12,6 @@ use super::header::{HeaderName, Headers, parse_contact};
 use super::lex;
 use super::message::{Message, Method, Request, Response};
 use super::status::Status;
-use super::text::Text;
 use super::uri::Uri;
 use super::value::{CSeq, NameAddr, Via};
 
@@ -131,11 +130,8 @@ pub fn parse(bytes: &Bytes, transport: Transport) -> Result<Message, ParseError>
             .map(Message::Response)
             .map_err(|malformed| ParseError { malformed, is_response, answer: None });
     }
-    let headers = section.headers.clone();
-    request(bytes, line, section, transport).map(Message::Request).map_err(|malformed| ParseError {
-        malformed,
-        is_response,
-        answer: answer(line, &headers, malformed),
+    request(bytes, line, &mut section, transport).map(Message::Request).map_err(|malformed| {
+        ParseError { malformed, is_response, answer: answer(line, &section.headers, malformed) }
     })
 }
 
@@ -150,7 +146,7 @@ fn first_line(bytes: &Bytes) -> (&[u8], &[u8]) {
 
 /// Takes the bytes up to the line feed, without it and without a carriage return before it.
 fn take_line(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (line, rest) = lex::split_once(bytes, b'\n')?;
+    let (line, rest) = lex::split_line(bytes)?;
     Some((line.strip_suffix(b"\r").unwrap_or(line), rest))
 }
 
@@ -182,7 +178,7 @@ pub(super) fn split_part(part: &Bytes) -> (Headers, Bytes) {
 }
 
 fn read_headers<'a>(whole: &'a Bytes, bytes: &'a [u8]) -> Section<'a> {
-    let headers = Headers::new();
+    let headers = Headers::with_usual_capacity();
     let mut section = Section { headers, content_length: None, fault: None, body: &[] };
     let mut rest = bytes;
     loop {
@@ -209,7 +205,7 @@ fn read_headers<'a>(whole: &'a Bytes, bytes: &'a [u8]) -> Section<'a> {
 fn end_of_folded(bytes: &[u8]) -> usize {
     let mut rest = bytes;
     while let [b' ' | b'\t', ..] = rest {
-        let Some((_, next)) = lex::split_once(rest, b'\n') else { break };
+        let Some((_, next)) = lex::split_line(rest) else { break };
         rest = next;
     }
     bytes.len() - rest.len()
@@ -221,11 +217,9 @@ fn read_header(whole: &Bytes, line: &[u8], folds: &[u8], section: &mut Section<'
     };
     let starts_blank = name.first().copied().is_none_or(lex::is_space);
     let name = lex::trim(name);
-    let text = Text::slice(whole, name);
-    let (false, true, Ok(text)) = (starts_blank, HeaderName::is_valid(name), text) else {
+    let Some(name) = HeaderName::parse(whole, name).filter(|_| !starts_blank) else {
         return section.note(Malformed::HeaderLine);
     };
-    let name = HeaderName::from_text(text);
     let value =
         if folds.is_empty() { whole.slice_ref(lex::trim(value)) } else { unfold(value, folds) };
     if name == HeaderName::ContentLength {
@@ -267,10 +261,11 @@ fn read_content_length(value: &Bytes, section: &mut Section<'_>) {
     }
 }
 
+/// Takes the headers out of `section`, unless it fails.
 fn request(
     whole: &Bytes,
     line: &[u8],
-    section: Section<'_>,
+    section: &mut Section<'_>,
     transport: Transport,
 ) -> Result<Request, Malformed> {
     let mut words = line.split(|byte| *byte == b' ');
@@ -294,8 +289,8 @@ fn request(
         return Err(Malformed::CSeqMethod);
     }
     check_request(&section.headers)?;
-    let body = body(whole, &section, transport)?;
-    Ok(Request { method, uri, headers: section.headers, body })
+    let body = body(whole, section, transport)?;
+    Ok(Request { method, uri, headers: std::mem::take(&mut section.headers), body })
 }
 
 fn response(

@@ -317,7 +317,8 @@ impl fmt::Display for Scheme {
 
 impl Uri {
     fn write(&self, f: &mut fmt::Formatter<'_>, user: Option<&str>) -> fmt::Result {
-        write!(f, "{}:", self.scheme)?;
+        fmt::Display::fmt(&self.scheme, f)?;
+        f.write_str(":")?;
         if let Some(user) = user {
             f.write_str(user)?;
             if let Some(password) = &self.password {
@@ -331,7 +332,7 @@ impl Uri {
         if let Some(port) = self.port {
             write!(f, ":{port}")?;
         }
-        write!(f, "{}", self.params)?;
+        fmt::Display::fmt(&self.params, f)?;
         if let Some(headers) = &self.headers {
             write!(f, "?{headers}")?;
         }

@@ -1,6 +1,7 @@
 //! Header values with structure: Via, CSeq, and the name-addr family (RFC 3261 §20.10, §20.42).
 
 use std::fmt;
+use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
@@ -61,6 +62,12 @@ impl NameAddr {
             SearchResult::Nowhere => Self::parse_bare(value, bytes),
             SearchResult::Unbalanced => Err(Malformed::NameAddr),
         }
+    }
+
+    /// Returns what [`Self::tag`] would, without parsing the address.
+    pub(super) fn parse_tag(value: &Bytes) -> Option<Text> {
+        let (_, params) = lex::split_once_outside(value, b';')?;
+        Params::parse(value, params).ok()?.get_text("tag").filter(|tag| !tag.is_empty())
     }
 
     /// Parses values that are separated by commas, and skips those that are malformed.
@@ -292,7 +299,8 @@ impl NameAddr {
             out.extend_from_slice(display);
             out.push(b' ');
         }
-        out.extend_from_slice(format!("<{}>{}", self.uri, self.params).as_bytes());
+        // Writing to a Vec does not fail.
+        let _ = write!(out, "<{}>{}", self.uri, self.params);
         Bytes::from(out)
     }
 }

@@ -95,6 +95,12 @@ impl MediaSession {
         self.session.carry().zip(self.repeatable())
     }
 
+    pub(in crate::call) fn carry_serialized(
+        &self,
+    ) -> Option<(SessionSnapshot<Bytes>, Description)> {
+        self.session.carry_serialized().zip(self.repeatable())
+    }
+
     /// Other POPs spoke for this leg meanwhile, so many at most.
     pub(in crate::call) fn skip_versions(&mut self, times: u32) {
         self.session.skip_versions(times);

@@ -134,7 +134,7 @@ impl Session {
             return None;
         }
         let leg = &half.leg;
-        let (mut carried, described) = leg.media.carry()?;
+        let (mut carried, described) = leg.media.carry_serialized()?;
         let (codec, direction) = match leg.media.agreed.zip(leg.media.remote.as_ref()) {
             Some((agreed, remote)) => (agreed.codec, remote.direction),
             // A half that is passed on has the session of the lost POP.
@@ -149,7 +149,7 @@ impl Session {
             is_unconfirmed || self.moving.as_ref().is_some_and(|moving| moving.expects_media);
         let session = SessionState {
             webrtc: carried.webrtc.as_deref().map(browser::write),
-            sent: carried.sent.serialize().to_vec(),
+            sent: carried.sent.to_vec(),
             section: u32::try_from(carried.section).ok()?,
             described: Some(describe(&described)),
             srtp_profile: carried.encrypted.map_or("", Profile::name).to_owned(),
@@ -196,10 +196,10 @@ impl Session {
 fn dialog(dialog: &Dialog) -> WireDialog {
     WireDialog {
         call_id: dialog.call_id.as_str().to_owned(),
-        local: dialog.local.to_bytes().to_vec(),
-        remote: dialog.remote.to_bytes().to_vec(),
+        local: dialog.local.to_bytes().into(),
+        remote: dialog.remote.to_bytes().into(),
         remote_target: dialog.remote_target.to_string().into_bytes(),
-        route_set: dialog.route_set.iter().map(|route| route.to_bytes().to_vec()).collect(),
+        route_set: dialog.route_set.iter().map(|route| route.to_bytes().into()).collect(),
         local_cseq: dialog.local_cseq,
         remote_cseq: dialog.remote_cseq,
         mapped: dialog.mapped.map(|mapped| mapped.to_string()).unwrap_or_default(),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
+use memchr::memmem;
 use pop_media::codec::{COMFORT_NOISE, Codec, EncoderConfig, Relayed};
 use pop_media::media::{Direction, TelephoneEvent};
 use pop_media::srtp::{Crypto, Profile};
@@ -71,9 +72,9 @@ pub struct LocalSession {
 /// With this a session goes on at another POP. Only a browser's keys are in it: for others, the next offer
 /// has new ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SessionSnapshot {
+pub struct SessionSnapshot<Sdp = SessionDescription> {
     /// We sent this description last.
-    pub sent: SessionDescription,
+    pub sent: Sdp,
     /// The index of the section of `sent` that is in use.
     pub section: usize,
     /// Media is encrypted so, and has to be.
@@ -128,6 +129,28 @@ impl LocalSession {
             None => None,
         };
         Some(SessionSnapshot { sent, section, encrypted, secure_profile, webrtc })
+    }
+
+    /// Returns the same with the description as text. One with nothing to leave out is not parsed.
+    pub fn carry_serialized(&self) -> Option<SessionSnapshot<Bytes>> {
+        let sent = self.sent.as_ref()?;
+        let is_plain = self.webrtc.is_none()
+            && self.security.keys().is_none()
+            && !self.codecs.keys().any(|codec| codec.is_relayed())
+            && ["crypto", "SAVP", "ice-pwd"]
+                .iter()
+                .all(|it| memmem::find(sent, it.as_bytes()).is_none());
+        if is_plain {
+            return Some(SessionSnapshot {
+                sent: sent.clone(),
+                section: self.section,
+                encrypted: None,
+                secure_profile: false,
+                webrtc: None,
+            });
+        }
+        let SessionSnapshot { sent, section, encrypted, secure_profile, webrtc } = self.carry()?;
+        Some(SessionSnapshot { sent: sent.serialize(), section, encrypted, secure_profile, webrtc })
     }
 
     /// Puts the `a=fmtp` that hold into our last description, which may be an offer that was refused.
