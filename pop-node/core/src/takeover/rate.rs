@@ -1,9 +1,10 @@
 //! Keeps the re-INVITEs of all POPs together within a carrier's rate, and slows them down on 503.
 //!
 //! POPs that re-INVITE a trunk's peers tell all others, and share its rate equally. Until it can have heard
-//! from them, a POP assumes that all do. It also says when it will be done. Nobody waits for an answer, so a partition can exceed the rate, and
-//! the carrier's 503 then corrects that. Without such a rate, the members of a site share `takeover_rate` in the
-//! same way. Each waiting key is of a half, which bounds the queues.
+//! from them, a POP assumes that all do. A POP also announces when it will be done, so that its share is not
+//! left unused. Nobody waits for an answer, so a partition can exceed the rate, and the carrier's 503 then
+//! corrects that. Without such a rate, the members of a site share `takeover_rate` in the same way. Each waiting
+//! key is of a half, which bounds the queues.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -22,7 +23,9 @@ use crate::resources::{CallKey, Link, Resources};
 const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(250);
 /// An announcement holds for so long, and the first ones of all POPs have arrived by then.
 const ANNOUNCEMENT_TTL: Duration = Duration::from_millis(750);
-const TRUNKS_PER_ANNOUNCEMENT: usize = 512;
+/// An announced end that no longer holds is corrected within this.
+const CORRECTION_DELAY: Duration = Duration::from_millis(20);
+const TRUNKS_PER_ANNOUNCEMENT: usize = 256;
 /// A late timer may catch up by so much.
 const BURST: Duration = Duration::from_millis(10);
 /// The rate is halved when a tenth of the re-INVITEs in a window get 503. Fewer than [`REFUSALS_MIN`] may all
@@ -80,8 +83,8 @@ struct TrunkRate {
     /// Since when this POP has wanted to send without a pause.
     busy_since: Instant,
     touched: Instant,
-    /// Other POPs were told that this one would be done by now or soon, so a new half begins again.
-    has_announced_end: bool,
+    /// Other POPs use this one's share from then on.
+    announced_end: Option<Instant>,
     /// Until when other POPs send.
     others: BTreeMap<PopId, Instant>,
     backoff: Backoff,
@@ -114,10 +117,10 @@ impl TrunkRate {
 
     /// Returns the time until then, if the announcement would outlast it.
     fn announce_end(&mut self, now: Instant) -> Option<Duration> {
-        let left = self.last_turn().map(|at| at.since(now) + self.gap);
-        let left = left.filter(|left| *left < ANNOUNCEMENT_TTL);
-        self.has_announced_end = left.is_some();
-        left
+        // The rate is unknown until the first re-INVITE.
+        let end = self.last_turn().filter(|_| !self.gap.is_zero()).map(|at| at + self.gap);
+        self.announced_end = end.filter(|end| end.since(now) < ANNOUNCEMENT_TTL);
+        self.announced_end.map(|end| end.since(now))
     }
 }
 
@@ -193,14 +196,19 @@ impl Rates {
         }
         self.used.extend((is_shared && !is_released).then(|| trunk.clone()));
         let rate = self.trunk(trunk, now);
+        let last_turn = rate.last_turn();
+        let revoked_end = rate.announced_end.take_if(|end| !is_released || last_turn > Some(*end));
+        if revoked_end.is_some() {
+            self.announce_at = self.announce_at.min(now + CORRECTION_DELAY);
+        }
+        let rate = self.trunk(trunk, now);
         let is_first = rate.waiting.is_empty();
         if is_first
             && !is_released
             && (rate.gap.is_zero()
-                || rate.has_announced_end
+                || revoked_end.is_some()
                 || now.since(rate.next) > ANNOUNCEMENT_TTL)
         {
-            rate.has_announced_end = false;
             rate.busy_since = now;
             // All POPs begin at the same moment, so they take turns.
             let rank = sharers(resources, trunk).filter(|pop| **pop < resources.config.id).count();
@@ -341,6 +349,18 @@ mod tests {
         assert_eq!([20_000, 20_400, 21_000].map(&mut refuse), [1, 0, 1]);
         let speeds = [21_000, 26_000, 60_000].map(|ms| backoff.speed(Instant::from_millis(ms)));
         assert_eq!(speeds.map(|speed| (speed * 1_000.0).round()), [275.0, 525.0, 1_000.0]);
+    }
+
+    #[test]
+    fn an_end_is_announced_once_it_is_near_and_the_rate_is_known() {
+        let now = Instant::from_millis(1_000);
+        let end = |gap_ms, halves| {
+            let waiting = (0..halves).map(CallKey).collect();
+            let gap = Duration::from_millis(gap_ms);
+            let mut rate = TrunkRate { waiting, next: now, gap, ..TrunkRate::default() };
+            rate.announce_end(now).map(|left| left.as_millis())
+        };
+        assert_eq!([end(10, 30), end(10, 80), end(0, 30)], [Some(300), None, None]);
     }
 
     #[test]
