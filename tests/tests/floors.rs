@@ -227,6 +227,8 @@ const TOKENS: &[(&str, &str)] = &[
     ("zmij", "serde_json: floats to text"),
 ];
 
+const SIP: &[(&str, &str)] = &[("bytestring", "text that shares the bytes of a datagram")];
+
 /// Programs bring these formats.
 const PROGRAMS: &[(&str, &str)] = &[
     ("nanomp3", "MP3 prompts"),
@@ -312,19 +314,19 @@ fn pop_media_is_pure() {
 #[test]
 fn pop_sip_is_pure() {
     let ours = &[("pop-media", ""), ("proto", "")];
-    assert_linked("pop-sip", &[ours, PROTO, DIGESTS, CIPHERS, VOICE]);
+    assert_linked("pop-sip", &[ours, PROTO, DIGESTS, CIPHERS, VOICE, SIP]);
 }
 
 #[test]
 fn pop_core_is_pure() {
     let ours = &[("pop-media", ""), ("pop-sip", ""), ("proto", "")];
-    assert_linked("pop-core", &[ours, PROTO, DIGESTS, CIPHERS, VOICE, TOKENS]);
+    assert_linked("pop-core", &[ours, PROTO, DIGESTS, CIPHERS, VOICE, SIP, TOKENS]);
 }
 
 #[test]
 fn app_core_is_pure() {
     let ours = &[("pop-core", ""), ("pop-media", ""), ("pop-sip", ""), ("proto", "")];
-    assert_linked("app-core", &[ours, PROTO, DIGESTS, CIPHERS, VOICE, TOKENS, PROGRAMS]);
+    assert_linked("app-core", &[ours, PROTO, DIGESTS, CIPHERS, VOICE, SIP, TOKENS, PROGRAMS]);
 }
 
 #[test]
@@ -365,7 +367,7 @@ fn no_list_allows_io() {
         "memmap2",
         "io-uring",
     ];
-    for (name, _) in [PROTO, DIGESTS, CIPHERS, VOICE, PROGRAMS, RAFT].into_iter().flatten() {
+    for (name, _) in [PROTO, DIGESTS, CIPHERS, VOICE, SIP, PROGRAMS, RAFT].into_iter().flatten() {
         assert!(!banned.contains(name), "{name} does IO");
     }
     let product = [linked("pop-node"), linked("control-plane"), linked("meshctl")];

@@ -3,12 +3,14 @@
 /// Returns a value that serializes as an object with these fields. They may have serde's attributes.
 macro_rules! object {
     ($($(#[$attribute:meta])* $name:ident: $value:expr),+ $(,)?) => {{
-        #[derive(serde::Serialize)]
         #[allow(non_camel_case_types, reason = "each field names its own type")]
-        struct Object<$($name),+> {
-            $($(#[$attribute])* $name: $name),+
+        mod fields {
+            #[derive(serde::Serialize)]
+            pub(super) struct Object<$($name),+> {
+                $($(#[$attribute])* pub(super) $name: $name),+
+            }
         }
-        Object { $($name: $value),+ }
+        fields::Object { $($name: $value),+ }
     }};
 }
 

@@ -149,14 +149,15 @@ impl Takeover<'_> {
         while feed.has_room()
             && let Some(name) = feed.pending.pop_first()
         {
-            let Some(capsule) = self.encode_capsule(name, changed, now) else { continue };
-            let Some(capsule) = capsule else {
-                self.resources.counters.refuse(Refusal::CapsuleTooLong);
-                continue;
-            };
-            feed.in_flight += 1;
-            self.resources.counters.capsules_sent += 1;
-            send_guard_message(stream, GuardKind::Capsule(capsule), self.resources);
+            match self.encode_capsule(name, changed, now) {
+                Some(Ok(capsule)) => {
+                    feed.in_flight += 1;
+                    self.resources.counters.capsules_sent += 1;
+                    send_guard_message(stream, GuardKind::Capsule(capsule), self.resources);
+                }
+                Some(Err(refusal)) => self.resources.counters.refuse(refusal),
+                None => {}
+            }
         }
         if feed.pending.is_empty() && !std::mem::replace(&mut feed.synced, true) {
             send_guard_message(stream, GuardKind::Synced(GuardSynced {}), self.resources);
@@ -167,13 +168,13 @@ impl Takeover<'_> {
         }
     }
 
-    /// Returns `None` if the half has no capsule, and `Some(None)` if that is too long.
+    /// Returns `None` if the half has no capsule.
     fn encode_capsule(
         &self,
         name: Name,
         changed: &Capsules,
         now: Instant,
-    ) -> Option<Option<Vec<u8>>> {
+    ) -> Option<Result<Vec<u8>, Refusal>> {
         let own = self.guard.own.get(&name)?;
         let stamp = |capsule| Capsule {
             guardians: list(&own.guardians),
@@ -185,10 +186,10 @@ impl Takeover<'_> {
             // Protobuf merges messages that are concatenated.
             let bytes = [&encoded.bytes[..], &stamp(Capsule::default()).encode_to_vec()].concat();
             if bytes.len() <= encoded.bytes_max {
-                return Some(Some(bytes));
+                return Some(Ok(bytes));
             }
         }
-        Some(fit(stamp(self.calls.get(&own.key())?.capsule()?)))
+        Some(fit(stamp(self.calls.get(&own.key())?.capsule()?)).ok_or(Refusal::CapsuleTooLong))
     }
 
     /// A guardian has a capsule, or forgot one.

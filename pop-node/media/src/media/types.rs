@@ -61,7 +61,7 @@ pub enum MediaCommand {
     Tap { leg: LegId, taps: Vec<Tap> },
     /// Undoes `Connect` for both sides.
     Disconnect { leg: LegId },
-    /// A leg ends with a last quality report, an RTCP BYE, and its sockets closed.
+    /// A leg ends with a last quality report, an RTCP BYE if it has sent anything, and its sockets closed.
     CloseLeg { leg: LegId },
 }
 

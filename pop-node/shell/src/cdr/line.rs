@@ -28,6 +28,7 @@ fn describe(cdr: &Cdr, clock: &Clock) -> impl Serialize {
     let wall = |at| rfc3339(clock.wall(at));
     let details = &cdr.details;
     object! {
+        // Erasure expects it before those of SIP.
         call_id: cdr.call_id.to_string(),
         pop: cdr.pop.as_str(),
         role: role(cdr.role),

@@ -401,6 +401,7 @@ mod tests {
         let lines: Vec<Value> =
             text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         assert_eq!(lines.len(), 3);
+        assert!(text.starts_with(r#"{"call_id":"0707"#));
         let line = &lines[0];
         assert_eq!(line["to"], "+4930123456");
         assert_eq!(line["from"], Value::Null);

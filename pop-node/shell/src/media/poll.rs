@@ -1,6 +1,6 @@
-//! epoll, level-triggered: which sockets hold packets, and the wake-up from other threads.
+//! epoll: which sockets hold packets, and the wake-up from other threads.
 //!
-//! Level-triggered on purpose: one packet is read per report and a socket that holds more is
+//! Sockets are level-triggered: one packet is read per report and a socket that holds more is
 //! reported again, behind the others. That saves the read that finds nothing, one of three system
 //! calls a packet, and a flooded socket gets one turn among the others.
 

@@ -461,3 +461,16 @@ fn comfort_noise_is_offered_where_the_other_side_takes_it() {
         assert_eq!(remote.comfort_noise.is_some(), offered, "{what:?}");
     }
 }
+
+#[test]
+fn a_snapshot_is_the_same_whether_or_not_its_description_is_parsed() {
+    for policy in [Policy::Accept, Policy::Require] {
+        let mut session = session_of(policy);
+        session.offer(&all(Direction::SendRecv));
+        let (parsed, text) = (session.carry().unwrap(), session.carry_serialized().unwrap());
+        assert_eq!(
+            (parsed.sent.serialize(), parsed.secure_profile),
+            (text.sent, text.secure_profile)
+        );
+    }
+}

@@ -64,7 +64,7 @@ impl NameAddr {
         }
     }
 
-    /// Returns what [`Self::tag`] would, without parsing the address.
+    /// Returns the [tag](Self::tag) of a value whose address is known to be valid, without parsing that.
     pub(super) fn parse_tag(value: &Bytes) -> Option<Text> {
         let (_, params) = lex::split_once_outside(value, b';')?;
         Params::parse(value, params).ok()?.get_text("tag").filter(|tag| !tag.is_empty())

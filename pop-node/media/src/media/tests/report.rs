@@ -85,6 +85,14 @@ fn silence_is_told_once_and_closing_says_goodbye() {
 }
 
 #[test]
+fn a_leg_that_has_sent_nothing_sends_no_bye() {
+    let mut media = media(6);
+    let leg = open(&mut media, 10, Codec::Pcmu);
+    media.handle_command(&MediaCommand::CloseLeg { leg }, at(1_000));
+    assert_eq!(media.poll_transmit(), None);
+}
+
+#[test]
 fn each_silence_has_its_cause() {
     let stranger = SocketAddr::from(([127, 0, 9, 66], 10));
     // Each case has the payload type, payload and source of what comes.

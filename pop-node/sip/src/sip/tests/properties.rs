@@ -151,7 +151,9 @@ fn poke(message: Message) {
     let headers = message.headers();
     let _ = (headers.contact(), headers.contacts(), headers.routes(), headers.record_routes());
     let _ = (headers.expires(), headers.retry_after(), headers.content_type());
-    let _ = (headers.to_tag(), headers.from_tag(), headers.call_id(), headers.max_forwards());
+    let _ = (headers.call_id(), headers.max_forwards());
+    assert_eq!(headers.to_tag(), headers.to().unwrap().tag());
+    assert_eq!(headers.from_tag(), headers.from().unwrap().tag());
     let _ = headers.tokens(&HeaderName::Require);
     let _ = format!("{message:?}");
     let _ = message.serialize();
