@@ -13,11 +13,15 @@ use super::Takeover;
 use crate::call::{Name, RestoredHalf};
 use crate::resources::{EndCause, Handle};
 
-/// A half takes about 0.2 ms.
-const HALVES_PER_TURN: usize = 128;
-/// The time between two slices. Timers rank above SIP in the shell, so without it no SIP would be read.
-const PAUSE: Duration = Duration::from_millis(5);
-const BACKLOGGED_PAUSE: Duration = Duration::from_millis(50);
+/// A half takes about 0.2 ms. Slices get smaller where they take longer than this, because re-INVITEs that are
+/// due meanwhile must be able to catch up.
+const SLICE_TIME: Duration = Duration::from_millis(25);
+const SLICE_HALVES_MIN: usize = 8;
+const SLICE_HALVES_MAX: usize = 128;
+/// The pause after a slice is as long as the slice, within these bounds. Timers rank above SIP in the shell, so
+/// new calls and the responses to re-INVITEs have no other time.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(50);
 /// A turn that begins this long after a slice began is a later one.
 const NEXT_TURN: Duration = Duration::from_millis(1);
 
@@ -34,8 +38,17 @@ struct QueuedHalf {
 /// Only the turn after a slice knows when that slice ended, so the pause is counted from there.
 #[derive(Debug, Clone, Copy)]
 enum Pause {
-    Begins(Instant),
-    Ends(Instant),
+    Begins { slice_began: Instant, halves: usize },
+    Ends { at: Instant, next_halves: usize },
+}
+
+impl Pause {
+    fn deadline(self) -> Instant {
+        match self {
+            Self::Begins { slice_began, .. } => slice_began + NEXT_TURN,
+            Self::Ends { at, .. } => at,
+        }
+    }
 }
 
 /// The calls of lost POPs that wait to be adopted.
@@ -58,7 +71,7 @@ impl AdoptionQueue {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.pause.map(|(Pause::Begins(at) | Pause::Ends(at))| at)
+        self.pause.map(Pause::deadline)
     }
 }
 
@@ -104,12 +117,18 @@ impl Takeover<'_> {
 
     /// Adopts the next slice of the queue, if it is due.
     pub(super) fn adopt_slice(&mut self, now: Instant) {
-        let length = if self.resources.pace.is_backlogged() { BACKLOGGED_PAUSE } else { PAUSE };
+        let least = if self.resources.pace.is_backlogged() { PAUSE_MAX } else { PAUSE_MIN };
         let pause = &mut self.guard.queue.pause;
         match *pause {
-            Some(Pause::Begins(at) | Pause::Ends(at)) if now < at => {}
-            Some(Pause::Begins(_)) => *pause = Some(Pause::Ends(now + length)),
-            Some(Pause::Ends(_)) | None => self.adopt_up_to(HALVES_PER_TURN, now),
+            Some(pause) if now < pause.deadline() => {}
+            Some(Pause::Begins { slice_began, halves }) => {
+                let took = now.since(slice_began);
+                let fitting = (halves as f64 * SLICE_TIME.div_duration_f64(took)) as usize;
+                let next_halves = fitting.clamp(SLICE_HALVES_MIN, SLICE_HALVES_MAX);
+                *pause = Some(Pause::Ends { at: now + took.clamp(least, PAUSE_MAX), next_halves });
+            }
+            Some(Pause::Ends { next_halves, .. }) => self.adopt_up_to(next_halves, now),
+            None => self.adopt_up_to(SLICE_HALVES_MAX, now),
         }
     }
 
@@ -125,7 +144,8 @@ impl Takeover<'_> {
             adopted += self.adopt_call(call, now);
         }
         let queue = &mut self.guard.queue;
-        queue.pause = (!queue.order.is_empty()).then(|| Pause::Begins(now + NEXT_TURN));
+        queue.pause = (!queue.order.is_empty())
+            .then_some(Pause::Begins { slice_began: now, halves: adopted });
     }
 
     /// Adopts the call now if it is queued, and returns how many halves of it were.

@@ -26,8 +26,8 @@ const ANNOUNCEMENT_TTL: Duration = Duration::from_millis(750);
 /// An announced end that no longer holds is corrected within this.
 const CORRECTION_DELAY: Duration = Duration::from_millis(20);
 const TRUNKS_PER_ANNOUNCEMENT: usize = 256;
-/// A late timer may catch up by so much.
-const BURST: Duration = Duration::from_millis(10);
+/// Halves that have waited catch up by so much, which covers a turn that adopts others.
+const BURST: Duration = Duration::from_millis(50);
 /// The rate is halved when a tenth of the re-INVITEs in a window get 503. Fewer than [`REFUSALS_MIN`] may all
 /// be of one call. At low rates the window is that of ten re-INVITEs.
 const REFUSAL_WINDOW: Duration = Duration::from_secs(1);
@@ -91,7 +91,7 @@ struct TrunkRate {
 }
 
 impl TrunkRate {
-    fn charge(&mut self, trunk: &TrunkId, resources: &Resources, now: Instant) {
+    fn charge(&mut self, trunk: &TrunkId, has_waited: bool, resources: &Resources, now: Instant) {
         let own_rate = f64::from(resources.config.limits.takeover_rate.max(1));
         let rate = match shared_rate(resources, trunk) {
             Some(rate) if now.since(self.busy_since) < ANNOUNCEMENT_TTL => {
@@ -105,8 +105,8 @@ impl TrunkRate {
         };
         let rate = if resources.pace.is_backlogged() { rate.min(own_rate) } else { rate };
         self.gap = Duration::from_secs_f64(1.0 / (rate * self.backoff.speed(now)));
-        let late = now.since(self.next);
-        self.next = if late > BURST { now } else { self.next } + self.gap;
+        let credit = if has_waited { BURST } else { Duration::ZERO };
+        self.next = self.next.max(now.before(credit)) + self.gap;
         self.backoff.sent = self.backoff.sent.saturating_add(1);
     }
 
@@ -216,7 +216,7 @@ impl Rates {
             rate.next = rate.next.max(now + Duration::from_secs_f64(delay));
         }
         if is_released || is_first && rate.next <= now {
-            rate.charge(trunk, resources, now);
+            rate.charge(trunk, is_released, resources, now);
             return true;
         }
         // A half has limited time from its first try.

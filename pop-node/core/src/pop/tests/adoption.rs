@@ -37,12 +37,14 @@ fn a_takeover_adopts_a_slice_a_turn_and_emergency_calls_first() {
     assert!(
         pop(&mut world, "iad1").calls.values().any(|one| one.half.record.to.short_code().is_some())
     );
-    // However long the slice took, the shell has time to read SIP before the next one.
+    // After a slow slice the shell has longer to read SIP, and the next one is smaller.
     world.now += Duration::from_millis(100);
-    play(&mut world, "wait 1ms");
+    play(&mut world, "wait 49ms");
     assert_eq!(taken(&mut world, "iad1"), SLICE);
-    play(&mut world, "wait 5ms");
-    assert_eq!(taken(&mut world, "iad1"), 2 * SLICE);
+    play(&mut world, "wait 2ms");
+    assert_eq!(taken(&mut world, "iad1"), SLICE + SLICE / 4);
+    play(&mut world, "wait 6ms");
+    assert_eq!(taken(&mut world, "iad1"), 2 * SLICE + SLICE / 4);
     play(&mut world, "wait 2s");
     assert_eq!((alice_got(&world, &Method::Invite), alice_got(&world, &Method::Bye)), (150, 0));
     assert_eq!(world.trace.matches("iad1 logs TakingOver").count(), 1);
