@@ -86,8 +86,7 @@ impl Takeover<'_> {
             let lost = self.find_lost_of(passed_on);
             return self.take_due(lost, now);
         }
-        let keys: Vec<CallKey> = self.guard.names.keys().copied().collect();
-        self.guard.dirty.extend(keys);
+        self.outdate_guardians();
         if self.resources.is_fenced() {
             return;
         }

@@ -181,6 +181,7 @@ impl TakeoverState {
             self.rates.deadline(),
             self.drain_at,
             self.review_half,
+            self.outdated.deadline(),
             self.stop_at,
         ];
         deadlines.into_iter().flatten().min()

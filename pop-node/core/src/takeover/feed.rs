@@ -73,6 +73,7 @@ fn fit(mut capsule: Capsule) -> Option<Vec<u8>> {
 impl Takeover<'_> {
     /// Sees which halves changed, and sends what guardians lack.
     pub(super) fn feed(&mut self, now: Instant) {
+        self.release_outdated(now);
         if !self.guard.registered {
             // They are looked at anew when there is an epoch.
             return self.guard.dirty.clear();
@@ -80,6 +81,7 @@ impl Takeover<'_> {
         let mut changed = Capsules::new();
         for _ in 0..REVIEWS_PER_TURN {
             let Some(key) = self.guard.dirty.pop_first() else { break };
+            self.guard.outdated.remove(key);
             self.review_half(key, &mut changed);
         }
         self.guard.review_half = (!self.guard.dirty.is_empty()).then_some(now);

@@ -32,6 +32,7 @@ mod hold;
 mod inherit;
 mod movability;
 mod notice;
+mod outdated;
 mod own;
 mod partition;
 mod provisional;
@@ -40,6 +41,7 @@ mod rate;
 mod rejoin;
 mod rescue;
 mod shares;
+mod slices;
 mod stop;
 
 use std::collections::hash_map::DefaultHasher;
@@ -160,6 +162,7 @@ pub(crate) struct TakeoverState {
     accepted: BTreeMap<TrunkId, u64>,
     /// Halves are left to be looked at, in a turn of their own.
     review_half: Option<Instant>,
+    outdated: outdated::Outdated,
     /// Nobody can have found us lost before.
     lease: Option<Instant>,
     /// The end of the last lease that was valid when it came.
@@ -327,6 +330,7 @@ impl TakeoverState {
             && self.names.is_empty()
             && self.halves.is_empty()
             && self.dirty.is_empty()
+            && self.outdated.is_empty()
             && self.waiting.is_empty()
             && self.to_return.is_empty()
             && self.ended.is_empty()

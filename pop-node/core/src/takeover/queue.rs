@@ -10,20 +10,13 @@ use proto::id::{CallId, TrunkId};
 use proto::time::{Duration, Instant};
 
 use super::Takeover;
+use super::slices::Slices;
 use crate::call::{Name, RestoredHalf};
 use crate::resources::{EndCause, Handle};
 
-/// A half takes about 0.2 ms. Slices get smaller where they take longer than this, because re-INVITEs that are
-/// due meanwhile must be able to catch up.
-const SLICE_TIME: Duration = Duration::from_millis(25);
-const SLICE_HALVES_MIN: usize = 8;
-const SLICE_HALVES_MAX: usize = 128;
-/// The pause after a slice is as long as the slice, within these bounds. Timers rank above SIP in the shell, so
-/// new calls and the responses to re-INVITEs have no other time.
+/// The pause after a slice is as long as the slice, within these bounds.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
-/// A turn that begins this long after a slice began is a later one.
-const NEXT_TURN: Duration = Duration::from_millis(1);
 
 /// Whether a call is not urgent, and when it began. The lowest is adopted first.
 pub(super) type Priority = (bool, Option<Instant>);
@@ -35,31 +28,19 @@ struct QueuedHalf {
     dialog: Option<Handle>,
 }
 
-/// Only the turn after a slice knows when that slice ended, so the pause is counted from there.
-#[derive(Debug, Clone, Copy)]
-enum Pause {
-    Begins { slice_began: Instant, halves: usize },
-    Ends { at: Instant, next_halves: usize },
-}
-
-impl Pause {
-    fn deadline(self) -> Instant {
-        match self {
-            Self::Begins { slice_began, .. } => slice_began + NEXT_TURN,
-            Self::Ends { at, .. } => at,
-        }
-    }
-}
-
 /// The calls of lost POPs that wait to be adopted.
 #[derive(Debug, Default)]
 pub(super) struct AdoptionQueue {
     order: BTreeSet<(Priority, CallId)>,
     calls: BTreeMap<CallId, (Priority, Vec<QueuedHalf>)>,
-    pause: Option<Pause>,
+    slices: Slices,
 }
 
 impl AdoptionQueue {
+    pub(super) fn is_empty(&self) -> bool {
+        self.order.is_empty()
+    }
+
     pub(super) fn contains(&self, name: Name) -> bool {
         let call = self.calls.get(&name.call_id);
         call.is_some_and(|(_, halves)| halves.iter().any(|half| half.name == name))
@@ -71,7 +52,7 @@ impl AdoptionQueue {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.pause.map(Pause::deadline)
+        self.slices.deadline()
     }
 }
 
@@ -106,7 +87,7 @@ impl Takeover<'_> {
         while let Some((_, call)) = self.guard.queue.order.pop_first() {
             names.extend(self.dequeue(call).into_iter().map(|half| half.name));
         }
-        self.guard.queue.pause = None;
+        self.guard.queue.slices = Slices::Idle;
         for owner in self.find_lost_of(names) {
             let Some(restored) = self.guard.restore(&owner) else { continue };
             if restored.guardians.iter().all(|(id, _)| *id == self.resources.config.id) {
@@ -118,17 +99,9 @@ impl Takeover<'_> {
     /// Adopts the next slice of the queue, if it is due.
     pub(super) fn adopt_slice(&mut self, now: Instant) {
         let least = if self.resources.pace.is_backlogged() { PAUSE_MAX } else { PAUSE_MIN };
-        let pause = &mut self.guard.queue.pause;
-        match *pause {
-            Some(pause) if now < pause.deadline() => {}
-            Some(Pause::Begins { slice_began, halves }) => {
-                let took = now.since(slice_began);
-                let fitting = (halves as f64 * SLICE_TIME.div_duration_f64(took)) as usize;
-                let next_halves = fitting.clamp(SLICE_HALVES_MIN, SLICE_HALVES_MAX);
-                *pause = Some(Pause::Ends { at: now + took.clamp(least, PAUSE_MAX), next_halves });
-            }
-            Some(Pause::Ends { next_halves, .. }) => self.adopt_up_to(next_halves, now),
-            None => self.adopt_up_to(SLICE_HALVES_MAX, now),
+        if let Some(halves) = self.guard.queue.slices.poll(|took| took.clamp(least, PAUSE_MAX), now)
+        {
+            self.adopt_up_to(halves, now);
         }
     }
 
@@ -144,8 +117,7 @@ impl Takeover<'_> {
             adopted += self.adopt_call(call, now);
         }
         let queue = &mut self.guard.queue;
-        queue.pause = (!queue.order.is_empty())
-            .then_some(Pause::Begins { slice_began: now, halves: adopted });
+        queue.slices.note(adopted, !queue.order.is_empty(), now);
     }
 
     /// Adopts the call now if it is queued, and returns how many halves of it were.

@@ -145,6 +145,7 @@ impl Takeover<'_> {
             && self.resources.pending_byes.is_empty()
             && self.resources.records.is_empty()
             && self.guard.dirty.is_empty()
+            && self.guard.outdated.is_empty()
             && self.guard.ended.is_announced()
             && self
                 .guard

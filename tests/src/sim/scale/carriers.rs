@@ -7,6 +7,7 @@ use chaos::rng::Rng;
 use pop_core::call::{Cdr, CdrRole, EndCause};
 use proto::time::{Duration, Instant};
 
+use super::report::count_in;
 use super::sip::{self, End, Message, Request};
 use super::{AFTER_LOSS, SITES, Scenario, World, audio, delay, node};
 
@@ -223,6 +224,7 @@ impl World {
         if matches!(state.phase, Phase::Calling | Phase::Proceeding) {
             state.phase = Phase::Ended;
             *self.report.unanswered.entry(cause.to_owned()).or_default() += 1;
+            count_in(&mut self.report.failed_after, self.now.since(self.scenario.loss_at()));
             self.release(call);
         }
     }
@@ -378,6 +380,7 @@ impl World {
         if self.is_lost(before.into()) {
             self.report.legs_moved += 1;
             self.report.last_reinvite_after = self.now.since(self.scenario.loss_at());
+            count_in(&mut self.report.moved_after, self.report.last_reinvite_after);
         }
         if self.carriers.calls[end.call as usize].phase == Phase::Silent
             && !self.has_lost_leg(end.call)

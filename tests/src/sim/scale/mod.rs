@@ -119,6 +119,9 @@ impl Scenario {
                     at.as_millis() / 1_000,
                     world.carriers.talking
                 ));
+                if (20..30).contains(&at.since(self.loss_at()).as_secs()) {
+                    progress(&world.report.timeline());
+                }
             }
         }
         world.finish()

@@ -21,6 +21,9 @@ pub struct Report {
     pub longest_turn: Duration,
     /// The CPU time of all signaling threads in each second after the loss.
     pub(super) busy_after: Vec<Duration>,
+    /// The legs that moved, and the new calls that failed, in each second after the loss.
+    pub(super) moved_after: Vec<usize>,
+    pub(super) failed_after: Vec<usize>,
     /// Calls offered and answered. Those that rang at the loss count as after it.
     pub before: (usize, usize),
     pub after: (usize, usize),
@@ -58,7 +61,26 @@ pub struct Report {
     pub busy_pops: usize,
 }
 
+/// The seconds after the loss that are shown one by one.
+const TIMELINE_SECONDS: usize = 20;
+
+/// Counts an event in its second after the loss.
+pub(super) fn count_in(seconds: &mut Vec<usize>, after: Duration) {
+    seconds.resize(TIMELINE_SECONDS, 0);
+    seconds.get_mut(after.as_secs() as usize).into_iter().for_each(|count| *count += 1);
+}
+
 impl Report {
+    pub(super) fn timeline(&self) -> String {
+        let survivors = (self.pops - self.pops / super::REGIONS) as f64;
+        let busy = self.busy_after.iter().take(TIMELINE_SECONDS);
+        let busy = Vec::from_iter(busy.map(|time| (100.0 * time.as_secs_f64() / survivors) as u32));
+        format!(
+            "by second: signaling % {busy:?}, legs moved {:?}, calls failed {:?}",
+            self.moved_after, self.failed_after
+        )
+    }
+
     pub(super) fn note_turn(&mut self, now: Instant, cost: Duration, loss_at: Instant) {
         self.longest_turn = self.longest_turn.max(cost);
         if now < loss_at && now + LOAD_WINDOW >= loss_at {
