@@ -67,6 +67,9 @@ defaultRequests:
 # These pages have no authentication, and a pod on the host network has its node's address.
 metrics: false
 
+# Gives POPs the capabilities BPF and NET_ADMIN, which they give up after loading their kernel relay.
+kernelRelay: true
+
 # The highest [limits] drain_seconds of the POPs. Kubernetes waits 10 s longer before it kills a pod.
 drainSeconds: 10
 

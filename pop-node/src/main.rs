@@ -13,6 +13,7 @@ use pop_media::bgp::Prefix;
 use pop_shell::announce::{self, Router};
 use pop_shell::check;
 use pop_shell::config::Config;
+use pop_shell::media::kernel::{KernelRelay, capabilities};
 use pop_shell::supervisor::{self, SupervisorLink};
 use proto::id::PopId;
 
@@ -288,18 +289,19 @@ fn supervise_or_run(file: &File) -> std::io::Result<ExitCode> {
     let Some(config) = config.filter(|config| config.is_pop) else {
         return Ok(run_file(file, false, None));
     };
-    let log = pop_shell::log::start();
-    let status = supervisor::run(config)?;
-    drop(log);
-    Ok(supervisor::exit_like(status))
+    Ok(supervisor::exit_like(supervisor::run(config)?))
 }
 
 fn run_file(file: &File, programs_only: bool, link: Option<SupervisorLink>) -> ExitCode {
+    let config = Config::load(&file.config);
+    let pop = config.as_ref().ok().filter(|config| config.is_pop && !programs_only);
+    let kernel = pop.map(KernelRelay::start);
+    // Before the first thread starts, because each has capabilities of its own.
+    let given_up = capabilities::give_up();
     let _log = pop_shell::log::start();
-    let outcome = Config::load(&file.config).map_err(anyhow::Error::from).and_then(|config| {
-        if programs_only || !config.is_pop {
-            return run_programs(&config, file);
-        }
+    let outcome = config.map_err(anyhow::Error::from).and_then(|config| {
+        given_up.map_err(|error| anyhow::anyhow!("cannot give up capabilities: {error}"))?;
+        let Some(kernel) = kernel else { return run_programs(&config, file) };
         let one_core = std::thread::available_parallelism().is_ok_and(|cores| cores.get() == 1);
         // Calls are one loop and media is its own thread: more threads would only cost memory.
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -307,7 +309,7 @@ fn run_file(file: &File, programs_only: bool, link: Option<SupervisorLink>) -> E
             .max_blocking_threads(4)
             .enable_all()
             .build()?;
-        let pop = pop_shell::run::run(config, file.config.clone(), link);
+        let pop = pop_shell::run::run(config, file.config.clone(), link, kernel);
         if one_core {
             // On a thread of its own the loop would be interrupted for each message, some thirty
             // times a call. As a task it takes turns with the sockets.

@@ -2,12 +2,14 @@
 //! its own. Users and files that a test makes there never reach the real machine. Needs root.
 
 use std::io::{BufRead as _, BufReader};
+use std::os::fd::AsFd as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use chaos::lab::bin_dir;
 use chaos::lab::process::ProcessSpec;
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tempfile::TempDir;
 
 /// Makes the mounts, then keeps the namespaces until its standard input ends.
@@ -42,6 +44,14 @@ const ENVIRONMENT: [&str; 3] = [
     "HOME=/run/operator",
     "FROM=/run/programs",
 ];
+
+/// Runs a shell script that must succeed on the test's own machine, and returns its output.
+pub fn shell(script: &str) -> Result<String> {
+    let output = Command::new("sh").args(["-ec", script]).output()?;
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    ensure!(output.status.success(), "{script}: {printed}");
+    Ok(printed)
+}
 
 /// One machine; gone when dropped.
 #[derive(Debug)]
@@ -84,6 +94,36 @@ impl Host {
         ))?;
         host.run(&format!("ip address add {address}/24 dev eth0; ip link set eth0 up"))?;
         Ok(host)
+    }
+
+    /// A machine with a veth pair to the test's own network. Both ends are called `device`. This one is at
+    /// 198.18.`subnet`.2 and 2001:db8:`subnet`::2, and the test at .1 and ::1.
+    pub fn linked(device: &str, subnet: u8) -> Result<Self> {
+        let host = Self::alone()?;
+        let address = |end: u8| {
+            format!(
+                "ip address add 198.18.{subnet}.{end}/24 dev {device}
+                 ip address add 2001:db8:{subnet}::{end}/64 dev {device} nodad
+                 ip link set {device} up"
+            )
+        };
+        let pid = host.namespace_holder.id();
+        shell(&format!(
+            "ip link add {device} type veth peer name {device} netns {pid}\n{}",
+            address(1)
+        ))?;
+        host.run(&address(2))?;
+        Ok(host)
+    }
+
+    /// Runs `open` in this machine's network. The sockets that it returns stay there.
+    pub fn in_network<T: Send>(&self, open: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+        let network = std::fs::File::open(format!("/proc/{}/ns/net", self.namespace_holder.id()))?;
+        let enter = || {
+            move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))?;
+            open()
+        };
+        std::thread::scope(|scope| scope.spawn(enter).join()).ok().context("opening panicked")?
     }
 
     fn boot(namespaces: &[&str]) -> Result<Self> {

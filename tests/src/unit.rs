@@ -18,7 +18,7 @@ use crate::host::Host;
 pub const NOT_APPLIED: &str = "ExecReload KillMode KillSignal OOMPolicy \
     TimeoutStopSec Restart RestartSec PrivateNetwork \
     SystemCallFilter RestrictAddressFamilies RestrictNamespaces RestrictRealtime LockPersonality \
-    MemoryDenyWriteExecute PrivateDevices ProtectKernelTunables ProtectKernelModules \
+    MemoryDenyWriteExecute PrivateDevices PrivateMounts ProtectKernelTunables ProtectKernelModules \
     ProtectControlGroups ProtectClock ProtectKernelLogs ProtectHostname RestrictSUIDSGID \
     SystemCallArchitectures ProtectProc Type TimeoutStartSec WatchdogSec WatchdogSignal";
 

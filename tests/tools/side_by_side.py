@@ -38,8 +38,8 @@ STAGES = {
 SPLIT = {"nodes", "shell"}.union(*STAGES.values())
 # Programs whose tests together take too long for one job, and the number of their jobs.
 SHARDS = {"desk lib": 9, "pop_core lib": 4}
-# The programs of "unit" that start peers, such as NATS, an S3 server or promtool.
-NEED_PEERS = {"nodes", "shell", "desk"}
+# The programs of "unit" that start peers, such as NATS, an S3 server or promtool, or that need root.
+NEED_PEERS = {"nodes", "shell", "desk", "pop_shell"}
 # Programs that only compute, so that no delay can fail them.
 VIRTUAL_TIME = {*STAGES["sim"], "app_core", "control_core", "pop_core", "pop_media", "pop_sip", "floors", "tidy"}
 # Tests in a module of this name read files from outside the repository.

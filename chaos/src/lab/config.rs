@@ -107,6 +107,7 @@ pub(super) struct Pop<'a> {
     pub(super) max_calls: u32,
     pub(super) media_ports: u32,
     pub(super) opus_complexity: Option<u8>,
+    pub(super) kernel_relay: bool,
     pub(super) shared_media: bool,
     pub(super) media_threads: Option<u8>,
     pub(super) heir: Option<&'a str>,
@@ -187,6 +188,8 @@ struct Media {
     shared_port: Option<u16>,
     #[serde(skip_serializing_if = "Option::is_none")]
     threads: Option<u8>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kernel_relay: Option<&'static str>,
 }
 
 impl Pop<'_> {
@@ -212,6 +215,7 @@ impl Pop<'_> {
             ports: (!self.shared_media).then(|| format!("20000-{}", 19_999 + self.media_ports)),
             shared_port: self.shared_media.then_some(20_000),
             threads: self.media_threads,
+            kernel_relay: (!self.kernel_relay).then_some("off"),
         }
     }
 

@@ -147,6 +147,7 @@ impl<'a> Plan<'a> {
                 // A local call has two legs, each with a port for RTP and one for RTCP.
                 media_ports: full.map_or(10_000, |(_, calls)| 4 * calls),
                 opus_complexity: self.topology.opus_complexity,
+                kernel_relay: self.topology.kernel_relay,
                 shared_media: self.topology.shared_media,
                 media_threads: self.topology.media_threads,
                 heir: self.heirs(|(pop, _)| *pop == site.id).next().map(|(_, heir)| heir.as_str()),

@@ -35,6 +35,8 @@ pub struct Topology {
     pub opus_complexity: Option<u8>,
     /// POPs have one media port for all calls instead of a range.
     pub shared_media: bool,
+    /// POPs may relay in the kernel, where no process shows the CPU time.
+    pub kernel_relay: bool,
     /// Media threads of the POPs, each on a core of its own; `None`: as many as suit the machine.
     pub media_threads: Option<u8>,
     /// POPs speak SIP over TLS, too, with a certificate for their address and `POP.sip.test`.
@@ -79,6 +81,7 @@ impl Topology {
             max_calls: 1_000,
             full: None,
             opus_complexity: None,
+            kernel_relay: true,
             shared_media: false,
             media_threads: None,
             sip_tls: false,

@@ -25,7 +25,11 @@ image: {{ .root.Values.image | quote }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
+  {{- if and .isMain (eq .role "pop") (ne (toString .root.Values.kernelRelay) "false") }}
+  capabilities: { drop: [ALL], add: [BPF, NET_ADMIN] }
+  {{- else }}
   capabilities: { drop: [ALL] }
+  {{- end }}
 {{- $requests := dig .role dict (.root.Values.defaultRequests | default dict) }}
 resources: {{ .host.resources | default (dict "requests" $requests) | toJson }}
 {{- end }}
@@ -44,7 +48,7 @@ annotations: { prometheus.io/scrape: "true", prometheus.io/port: {{ .admin | quo
 {{/* The main container. It also takes command, probe and data (a path), and ends in the list of mounts. */}}
 {{- define "voxmesh.main" -}}
 name: {{ .role }}
-{{ include "voxmesh.container" . }}
+{{ include "voxmesh.container" (merge (dict "isMain" true) .) }}
 command: {{ splitList " " .command | toJson }}
 {{- with .host.envFrom }}
 envFrom: {{ toJson . }}

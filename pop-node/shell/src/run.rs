@@ -19,6 +19,7 @@ use crate::clock::Clock;
 use crate::config::{Config, Liveness};
 use crate::drops::Drops;
 use crate::facts::{FactCollector, RunMarker};
+use crate::media::kernel::{KernelRelay, Unavailable};
 use crate::outbox::{self, Outbox};
 use crate::signaling::{self, Inputs, Outputs, Signaling, Tcp, Udp};
 use crate::sip_tls::{Certificates, SipTls};
@@ -99,6 +100,7 @@ pub async fn run(
     config: Config,
     file: PathBuf,
     link: Option<SupervisorLink>,
+    kernel: Result<KernelRelay, Unavailable>,
 ) -> Result<(), RunError> {
     let (clock, drops) = (Clock::start(), Drops::default());
     let (credentials, bound, _running) = prepare(&config)?;
@@ -110,7 +112,7 @@ pub async fn run(
 
     // The view, as it was last seen, must be known before the first packet.
     let view = control::ViewFile::new(&config.data_dir).load();
-    let (media, media_threads, media_in) = start_media(&config, &credentials, clock, &drops)?;
+    let (media, threads, media_in) = start_media(&config, &credentials, kernel, clock, &drops)?;
     let pop = pop(&config, &credentials, &media, view.clone(), clock);
 
     let (peers, peers_in) = watch::channel(Vec::new());
@@ -174,7 +176,7 @@ pub async fn run(
     };
     // Everything a call needs ends with the loop; call records are on disk when it is dropped.
     Signaling::new(pop, clock, inputs, outputs).shedding(config.shed).run().await;
-    shut_down(&links, control, &media, media_threads, &outbox, child).await;
+    shut_down(&links, control, &media, threads, &outbox, child).await;
     Ok(())
 }
 
@@ -336,24 +338,36 @@ fn announce(config: &Config, view: &View) {
 fn start_media(
     config: &Config,
     credentials: &Credentials,
+    kernel: Result<KernelRelay, Unavailable>,
     clock: Clock,
     drops: &Drops,
 ) -> std::io::Result<(media::Handle, media::Threads, mpsc::Receiver<MediaEvent>)> {
     let (events, events_in) = mpsc::channel(EVENTS_MAX);
-    let thread_settings = thread_settings(config);
+    match &kernel {
+        Ok(relay) => tracing::info!(devices = relay.devices().join(" "), "the kernel relay is on"),
+        Err(why) => {
+            tracing::info!("the kernel relay is off, so all RTP is relayed in user space: {why}")
+        }
+    }
+    telemetry::KERNEL_RELAY.set(kernel.is_ok().into());
+    let thread_settings = thread_settings(config, kernel);
     let config = media_config(config, credentials);
     let (media, threads) =
         media::start_configured(thread_settings, config, clock, drops.clone(), events)?;
     Ok((media, threads, events_in))
 }
 
-fn thread_settings(config: &Config) -> media::ThreadSettings {
+fn thread_settings(
+    config: &Config,
+    kernel: Result<KernelRelay, Unavailable>,
+) -> media::ThreadSettings {
     let shared = (config.media_addresses, *config.media_ports.start());
     media::ThreadSettings {
         shared: config.media_shared.then_some(shared),
         dscp: config.media_dscp,
         threads: config.media_threads,
         pinned: config.media_pinned,
+        kernel: kernel.map(Arc::new),
     }
 }
 

@@ -229,6 +229,16 @@ table! {
     PHONE_MESSAGES_LOST = Counter "pop_phone_lost_messages_total" Count "SIP messages to or from a phone that could not be relayed between two POPs";
     RTP_RECEIVED = Counter "pop_rtp_received_packets_total" Count "RTP packets from legs";
     RTP_SENT = Counter "pop_rtp_sent_packets_total" Count "RTP packets to legs";
+    KERNEL_RELAY = Gauge "pop_kernel_relay_enabled" Count "1 if the kernel relay is loaded";
+    KERNEL_STREAMS = Gauge "pop_kernel_relay_streams" Count "RTP streams that the kernel may relay";
+    KERNEL_PACKETS = Counter "pop_kernel_relay_packets_total" Count
+        "RTP packets that the kernel relayed; they count as received and sent too";
+    KERNEL_STOPS = Counter "pop_kernel_relay_stops_total" Count
+        "Times that the kernel passed a packet of its streams to user space {cause}";
+    KERNEL_SUSPENSIONS = Counter "pop_kernel_relay_suspensions_total" Count
+        "Streams left to user space for 10 s, because the kernel could relay too few of their packets";
+    KERNEL_SOFTIRQ = Gauge "pop_kernel_relay_softirq_ratio" Count
+        "Share of the last second that the busiest core spent in soft interrupts";
     RTCP_RECEIVED = Counter "pop_rtcp_received_packets_total" Count "RTCP packets from legs";
     RTCP_SENT = Counter "pop_rtcp_sent_packets_total" Count "RTCP packets to legs";
     RTP_DROPPED = Counter "pop_rtp_dropped_packets_total" Count

@@ -28,7 +28,7 @@ mod programs;
 mod row;
 mod scale;
 mod setup;
-mod sip;
+pub mod sip;
 mod survive;
 mod table;
 mod traffic;

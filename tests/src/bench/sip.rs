@@ -9,7 +9,7 @@ use tokio::net::UdpSocket;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A caller and a callee around the mesh.
-pub(super) struct Carriers {
+pub struct Carriers {
     caller: UdpSocket,
     callee: UdpSocket,
     pop: SocketAddr,
@@ -30,14 +30,14 @@ pub(super) const SDES: &str = "AES_CM_128_HMAC_SHA1_80 inline:";
 pub(super) const PCMU: Format = Format(0, "a=rtpmap:0 PCMU/8000\r\n");
 
 /// An answered call.
-pub(super) struct Call {
+pub struct Call {
     number: usize,
     called: String,
     to: String,
     /// Where the caller sends RTP.
-    pub(super) media: SocketAddr,
+    pub media: SocketAddr,
     /// Where the callee sends RTP.
-    pub(super) far: Option<SocketAddr>,
+    pub far: Option<SocketAddr>,
     /// The key of what the caller receives, if it is SRTP.
     pub(super) key: Option<String>,
 }
@@ -53,7 +53,7 @@ pub(super) fn header<'a>(message: &'a str, name: &str) -> Result<&'a str> {
 
 /// Where one side takes RTP, and the SSRC it sends, if that is known (RFC 5576).
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Side(SocketAddr, Option<u32>);
+pub struct Side(SocketAddr, Option<u32>);
 
 impl From<SocketAddr> for Side {
     fn from(media: SocketAddr) -> Self {
@@ -74,13 +74,14 @@ pub(super) fn body(
 ) -> String {
     let ip = media.ip();
     let port = media.port();
+    let family = if ip.is_ipv4() { "IP4" } else { "IP6" };
     let ssrc = ssrc.map_or(String::new(), |ssrc| format!("a=ssrc:{ssrc} cname:bench\r\n"));
     let (profile, crypto) = match key {
         Some(key) => ("RTP/SAVP", format!("a=crypto:1 {SDES}{key}\r\n")),
         None => ("RTP/AVP", String::new()),
     };
     format!(
-        "v=0\r\no=- 1 1 IN IP4 {ip}\r\ns=-\r\nc=IN IP4 {ip}\r\nt=0 0\r\n\
+        "v=0\r\no=- 1 1 IN {family} {ip}\r\ns=-\r\nc=IN {family} {ip}\r\nt=0 0\r\n\
          m=audio {port} {profile} {payload_type}\r\n{lines}{crypto}{ssrc}"
     )
 }
@@ -95,7 +96,8 @@ pub(super) fn key(message: &str) -> Option<String> {
 /// The address of the first audio stream of an SDP.
 pub(super) fn media(message: &str) -> Result<SocketAddr> {
     let line = |start| message.lines().find_map(|line| line.strip_prefix(start));
-    let ip: IpAddr = line("c=IN IP4 ").context("no c=")?.trim().parse()?;
+    let ip: IpAddr =
+        line("c=IN IP4 ").or_else(|| line("c=IN IP6 ")).context("no c=")?.trim().parse()?;
     let rest = line("m=audio ").context("no m=audio")?;
     Ok((ip, rest.split(' ').next().context("no port")?.parse()?).into())
 }
@@ -114,11 +116,7 @@ pub(super) async fn answer_ping(socket: &UdpSocket) -> Result<SocketAddr> {
 }
 
 impl Carriers {
-    pub(super) async fn new(
-        caller: SocketAddr,
-        callee: SocketAddr,
-        pop: SocketAddr,
-    ) -> Result<Self> {
+    pub async fn new(caller: SocketAddr, callee: SocketAddr, pop: SocketAddr) -> Result<Self> {
         let caller = UdpSocket::bind(caller).await?;
         let callee = UdpSocket::bind(callee).await?;
         Ok(Self { caller, callee, pop, formats: (PCMU, PCMU), key: None })
@@ -156,7 +154,7 @@ impl Carriers {
     }
 
     /// Sets up call number `call`; the two media addresses are the instrument's own.
-    pub(super) async fn call(
+    pub async fn call(
         &self,
         call: usize,
         called: &str,
@@ -187,7 +185,7 @@ impl Carriers {
         Ok(call)
     }
 
-    pub(super) async fn hang_up(&self, call: &Call) -> Result<()> {
+    pub async fn hang_up(&self, call: &Call) -> Result<()> {
         let bye = self.request("BYE", 2, call.number, &call.called, &call.to)?;
         self.caller.send_to(format!("{bye}Content-Length: 0\r\n\r\n").as_bytes(), self.pop).await?;
         // The callee has no SDP to give any more.

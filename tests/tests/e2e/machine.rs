@@ -5,8 +5,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use chaos::lab::{Mesh, Topology, bin_dir};
+pub(crate) use tests::host::shell as sh;
 use tests::peers::eventually;
 
 /// Generous: the machine may be busy.
@@ -25,14 +26,6 @@ pub(crate) fn run_apart(test: &str, scenario: impl Future<Output = Result<()>>) 
     let output = output.expect("unshare (util-linux)");
     let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(output.status.success() && printed.contains(" 1 passed"), "{printed}");
-}
-
-/// Runs lines of shell, all of which must succeed; what they printed.
-pub(crate) fn sh(lines: &str) -> Result<String> {
-    let output = Command::new("sh").args(["-ec", lines]).output()?;
-    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    ensure!(output.status.success(), "{lines}: {printed}");
-    Ok(printed)
 }
 
 /// The files of a mesh with so many control nodes and POPs, to be changed before it is launched.

@@ -31,6 +31,7 @@ mod garbage;
 mod inherited;
 mod install;
 mod interop;
+mod kernel_relay;
 mod lab;
 mod machine;
 mod manual;

@@ -3,6 +3,7 @@
 use super::BrowserFault;
 use super::histogram::{Histogram, HistogramMetric};
 use super::measure::{Point, Rating, RatingScope, SilenceCause, StreamChange};
+use super::offload::StopCause;
 use crate::srtp::SrtpError;
 
 macro_rules! reasons {
@@ -119,6 +120,11 @@ impl Default for Drops {
 pub struct Counters {
     pub rtp_received: u64,
     pub rtp_sent: u64,
+    /// The part of both that the kernel has relayed.
+    pub kernel_relayed: u64,
+    /// Streams that were left to user space for a while, because the kernel relayed too few of their packets.
+    pub kernel_suspensions: u64,
+    pub(super) kernel_stops: [u64; StopCause::ALL.len()],
     pub rtcp_received: u64,
     pub rtcp_sent: u64,
     pub datagrams_received: u64,
@@ -168,6 +174,16 @@ impl Counters {
 
     pub(super) fn count_browser_fault(&mut self, fault: BrowserFault) {
         if let Some(count) = self.browser_faults.get_mut(fault as usize) {
+            *count += 1;
+        }
+    }
+
+    pub fn kernel_stops(&self, cause: StopCause) -> u64 {
+        self.kernel_stops.get(cause as usize).copied().unwrap_or(0)
+    }
+
+    pub(super) fn count_kernel_stop(&mut self, cause: StopCause) {
+        if let Some(count) = self.kernel_stops.get_mut(cause as usize) {
             *count += 1;
         }
     }
@@ -235,6 +251,9 @@ impl Counters {
         let Self {
             rtp_received,
             rtp_sent,
+            kernel_relayed,
+            kernel_suspensions,
+            kernel_stops,
             rtcp_received,
             rtcp_sent,
             datagrams_received,
@@ -263,6 +282,9 @@ impl Counters {
         } = self;
         *rtp_received += other.rtp_received;
         *rtp_sent += other.rtp_sent;
+        *kernel_relayed += other.kernel_relayed;
+        *kernel_suspensions += other.kernel_suspensions;
+        kernel_stops.iter_mut().zip(other.kernel_stops).for_each(|(sum, more)| *sum += more);
         *rtcp_received += other.rtcp_received;
         *rtcp_sent += other.rtcp_sent;
         *datagrams_received += other.datagrams_received;

@@ -10,6 +10,7 @@ use super::keys::Keys;
 use super::latch::{Latch, SILENCE, Source};
 use super::measure::SilenceCause;
 use super::monitor::{Monitor, RatingContext, SILENCE_REPORT_AFTER, Silence, loss};
+use super::offload::LegOffload;
 use super::outgoing::Outgoing;
 use super::quality_report::MediaFault;
 use super::redundancy::PreviousPacket;
@@ -23,7 +24,7 @@ use crate::codec::{COMFORT_NOISE, Codec};
 use crate::quality::{Band, PathQuality};
 use crate::rtp::telephone_event::{Event, Key};
 use crate::rtp::xr::VoipMetrics;
-use crate::rtp::{Header, Packet, Reception};
+use crate::rtp::{Header, Jitter, Packet, Reception};
 use crate::srtp::SrtpError;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,7 +92,7 @@ pub(super) struct Feedback {
 }
 
 /// Longer than the gaps of Opus DTX.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
+pub(super) const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// A leg takes this many RTCP packets in a second: RFC 3550 §6.2 has one in five, feedback (RFC 4585) a few
 /// more.
@@ -119,6 +120,9 @@ impl RateLimit {
 
 #[derive(Debug)]
 pub(super) struct Leg {
+    /// The address of its RTP socket.
+    pub(super) local: SocketAddr,
+    pub(super) offload: LegOffload,
     pub(super) params: Option<LegParams>,
     /// The peer speaks the first of the codecs agreed on, until it sends another.
     current_codec: Option<Codec>,
@@ -154,8 +158,15 @@ pub(super) struct Leg {
 }
 
 impl Leg {
-    pub(super) fn new(outgoing: Outgoing, report: Instant, now: Instant) -> Self {
+    pub(super) fn new(
+        local: SocketAddr,
+        outgoing: Outgoing,
+        report: Instant,
+        now: Instant,
+    ) -> Self {
         Self {
+            local,
+            offload: LegOffload::default(),
             params: None,
             current_codec: None,
             packet_ms: None,
@@ -233,7 +244,7 @@ impl Leg {
     }
 
     /// Returns what the payload type says a packet is, and the codec of the audio it belongs to.
-    fn kind(&self, Packet { header, payload }: &Packet<'_>) -> Option<(Kind, Codec)> {
+    pub(super) fn kind(&self, Packet { header, payload }: &Packet<'_>) -> Option<(Kind, Codec)> {
         let params = self.params.as_ref()?;
         let current_codec = self.current_codec?;
         let number = header.payload_type;
@@ -324,6 +335,18 @@ impl Leg {
             self.reception.arrival(packet.header.timestamp, codec.clock_rate(), now);
         }
         Ok((kind, change))
+    }
+
+    /// Does what `receive` does for packets that follow the last one in order and without a pause.
+    pub(super) fn count_relayed(&mut self, packets: u16, jitter: Jitter, arrival: Instant) {
+        if let Some(peer) = self.latch.current() {
+            self.latch.packet(peer, arrival);
+        }
+        if let Some(silence) = self.monitor.silence(arrival, arrival) {
+            self.monitor.count_silence(silence, arrival);
+        }
+        self.last_packet = Some(arrival);
+        self.reception.add_in_order(packets, jitter);
     }
 
     /// A gap in time without one in the sequence numbers is the peer's own pause, and not loss (RFC 3550 §5.1).

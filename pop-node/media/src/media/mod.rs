@@ -11,6 +11,7 @@
 //! Sockets are deliberately not here.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::SocketAddr;
 
 use bytes::{Bytes, BytesMut};
 use proto::id::{LegId, PopId, StreamId};
@@ -32,6 +33,7 @@ pub mod map;
 mod measure;
 mod meter;
 mod monitor;
+pub mod offload;
 mod outgoing;
 mod overlay;
 mod packing;
@@ -155,6 +157,7 @@ pub struct Media {
     demux: Demux,
     browsers: Browsers,
     shares_port: bool,
+    offload: Option<offload::Offload>,
     /// A link holds the routes of a peer, and what comes from it.
     links: BTreeMap<PopId, Link>,
     /// The peers of `links` by tag. Of two with the same tag, the lower id counts.
@@ -186,6 +189,7 @@ impl Media {
             demux: Demux::new(config.seed),
             browsers: Browsers::new(config.seed),
             shares_port: false,
+            offload: None,
             config,
             links: BTreeMap::new(),
             tags: BTreeMap::new(),
@@ -208,8 +212,9 @@ impl Media {
 
     /// Executes a command of the call. One for an unknown leg changes nothing.
     pub fn handle_command(&mut self, command: &MediaCommand, now: Instant) {
+        self.end_flows(command.leg());
         match command {
-            MediaCommand::OpenLeg { leg, .. } => self.open(*leg, now),
+            MediaCommand::OpenLeg { leg, local } => self.open(*leg, *local, now),
             MediaCommand::SetLeg { leg, params } => {
                 if let Some(known) = self.legs.get_mut(leg) {
                     known.set(params, now);
@@ -239,16 +244,17 @@ impl Media {
         }
     }
 
-    fn open(&mut self, id: LegId, now: Instant) {
-        if self.legs.contains_key(&id) {
+    fn open(&mut self, id: LegId, local: SocketAddr, now: Instant) {
+        if let Some(leg) = self.legs.get_mut(&id) {
             // The leg moves to another port; its streams continue.
+            leg.local = local;
             return self.events.push(MediaEvent::Opened { leg: id });
         }
         // `SetLeg` sets the clock rate.
         let outgoing = Outgoing::new(8_000, || self.random.next());
         let report = self.next_report(now);
         self.timers.insert((report, id, Timer::Report));
-        self.legs.insert(id, Box::new(Leg::new(outgoing, report, now)));
+        self.legs.insert(id, Box::new(Leg::new(local, outgoing, report, now)));
         self.events.push(MediaEvent::Opened { leg: id });
     }
 
@@ -325,6 +331,7 @@ impl Media {
     }
 
     fn disconnect(&mut self, id: LegId) {
+        self.end_flows(id);
         let Some(leg) = self.legs.get_mut(&id) else { return };
         for (bridge, side) in [(&mut leg.inward, Side::Inward), (&mut leg.outward, Side::Outward)] {
             bridge.transcoder = None;
@@ -397,6 +404,7 @@ impl Media {
     }
 
     fn report(&mut self, id: LegId, now: Instant) {
+        self.collect_for_report(id);
         let next = self.next_report(now);
         let Some(leg) = self.legs.get_mut(&id) else { return };
         leg.report = next;

@@ -197,6 +197,25 @@ impl Outgoing {
         (placed, newest)
     }
 
+    /// Returns the offsets of sequence numbers and timestamps, if `sequence` of this feed was the newest packet.
+    pub(super) fn offsets_after(&self, feed: Feed, sequence: u16) -> Option<(u16, u32)> {
+        let source = self.source.filter(|it| it.feed == feed && it.highest == sequence)?;
+        (sequence.wrapping_add(source.sequence_offset) == self.sequence)
+            .then_some((source.sequence_offset, source.timestamp_offset))
+    }
+
+    /// Counts packets that were sent with those offsets. `timestamp` is the feed's, of the last one.
+    pub(super) fn count_relayed(&mut self, packets: u16, bytes: u32, timestamp: u32, at: Instant) {
+        let Some(source) = &mut self.source else { return };
+        source.highest = source.highest.wrapping_add(packets);
+        self.sequence = self.sequence.wrapping_add(packets);
+        self.timestamp = timestamp.wrapping_add(source.timestamp_offset);
+        self.sent_at = Some(at);
+        self.packets += u64::from(packets);
+        self.ssrc_packets = self.ssrc_packets.wrapping_add(packets.into());
+        self.ssrc_octets = self.ssrc_octets.wrapping_add(bytes);
+    }
+
     /// Places a packet made here that lasts `units`; `first` after a pause.
     pub(super) fn generate(&mut self, units: u32, first: bool, now: Instant) -> RtpPosition {
         let fresh = first || self.source.take().is_some() || self.sent_at.is_none();

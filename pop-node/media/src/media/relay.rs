@@ -22,7 +22,7 @@ use crate::srtp::TRAILER_BYTES_MAX;
 pub(super) const PACKET_BYTES_MAX: usize = 1_452;
 
 /// The level is measured on one of this many relayed packets.
-const METERED: u16 = 64;
+pub(super) const METERED: u16 = 64;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Arrival {
@@ -76,7 +76,20 @@ impl Media {
         packet: impl Into<Received<'a>>,
         now: Instant,
     ) -> Verdict {
-        let Received { buffer, length } = packet.into();
+        if self.may_offload(leg) {
+            self.handle_and_offload(leg, source, packet.into(), now)
+        } else {
+            self.handle_in_user_space(leg, source, packet.into(), now)
+        }
+    }
+
+    pub(super) fn handle_in_user_space(
+        &mut self,
+        leg: LegId,
+        source: SocketAddr,
+        Received { buffer, length }: Received<'_>,
+        now: Instant,
+    ) -> Verdict {
         match self.receive_rtp(leg, source, Received { buffer: &mut *buffer, length }, now) {
             Ok(verdict) => verdict,
             Err(reason) => {

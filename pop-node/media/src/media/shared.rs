@@ -61,6 +61,7 @@ impl Media {
     pub(super) fn expect_on_shared_port(&mut self, id: LegId, params: &LegParams, now: Instant) {
         self.demux.expect(id, params);
         let mistaken = self.demux.revoke_guess(id, now);
+        mistaken.into_iter().for_each(|other| self.end_flows(other));
         if let Some(leg) = mistaken.and_then(|other| self.legs.get_mut(&other)) {
             leg.latch.reset();
         }
@@ -82,6 +83,7 @@ impl Media {
 
     /// Makes a leg wait for a stream again if it has been silent long enough for its peer to have moved.
     pub(super) fn check_silence(&mut self, id: LegId, now: Instant) {
+        self.collect_flow(id);
         let Some(leg) = self.legs.get_mut(&id) else { return };
         leg.silence_check = leg.silent_at().filter(|at| *at > now);
         match leg.silence_check {

@@ -211,6 +211,11 @@ impl Taps {
         !self.legs.is_empty()
     }
 
+    /// Returns whether the leg is tapped, or was.
+    pub(super) fn has(&self, leg: LegId) -> bool {
+        self.legs.contains_key(&leg)
+    }
+
     pub(super) fn forget(&mut self, leg: LegId) {
         self.legs.remove(&leg);
     }

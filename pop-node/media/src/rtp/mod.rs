@@ -14,4 +14,4 @@ pub mod xr;
 
 pub use bursts::BurstMetrics;
 pub use packet::{HEADER_BYTES, Header, Packet, RtpError, is_rtcp};
-pub use statistics::{Interval, Reception, Totals};
+pub use statistics::{Interval, Jitter, Reception, Totals};

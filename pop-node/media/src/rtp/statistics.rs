@@ -67,6 +67,42 @@ impl Totals {
     }
 }
 
+/// The state of the jitter estimate (A.8), in clock units.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Jitter {
+    /// The estimate times 16.
+    pub scaled: u32,
+    /// Of the last packet.
+    pub transit: u32,
+    pub least_transit: u32,
+}
+
+impl Jitter {
+    pub fn add(&mut self, timestamp: u32, clock_rate: u32, now: Instant) {
+        let transit = transit(timestamp, clock_rate, now);
+        let difference = transit.wrapping_sub(self.transit).cast_signed().unsigned_abs();
+        // A pause or a timestamp jump is not jitter; one second is no jitter either.
+        if difference < clock_rate {
+            self.scaled = self.scaled + difference - ((self.scaled + 8) >> 4);
+        }
+        self.transit = transit;
+        if transit.wrapping_sub(self.least_transit).cast_signed() < 0 {
+            self.least_transit = transit;
+        }
+    }
+}
+
+#[allow(clippy::cast_possible_truncation, reason = "timestamps wrap at 32 bits")]
+fn transit(timestamp: u32, clock_rate: u32, now: Instant) -> u32 {
+    let nanos = now.as_nanos();
+    let rate = u64::from(clock_rate);
+    // This takes two steps, because it is done for each packet and a division of 128 bits is slow.
+    let units = (nanos / 1_000_000_000)
+        .wrapping_mul(rate)
+        .wrapping_add((nanos % 1_000_000_000) * rate / 1_000_000_000);
+    (units as u32).wrapping_sub(timestamp)
+}
+
 /// The reception statistics of one source survive its restarts and keep their totals.
 #[derive(Debug, Clone, Default)]
 pub struct Reception {
@@ -177,25 +213,37 @@ impl Reception {
             self.least = None;
             self.first = None;
         }
-        let nanos = now.as_nanos();
-        let rate = u64::from(clock_rate);
-        // This takes two steps, because it is done for each packet and a division of 128 bits is slow.
-        let units = (nanos / 1_000_000_000)
-            .wrapping_mul(rate)
-            .wrapping_add((nanos % 1_000_000_000) * rate / 1_000_000_000);
-        #[allow(clippy::cast_possible_truncation, reason = "timestamps wrap at 32 bits")]
-        let transit = (units as u32).wrapping_sub(timestamp);
-        if let Some(before) = self.transit {
-            let difference = transit.wrapping_sub(before).cast_signed().unsigned_abs();
-            // A pause or a timestamp jump is not jitter; one second is no jitter either.
-            if difference < clock_rate {
-                self.jitter = self.jitter + difference - ((self.jitter + 8) >> 4);
-            }
+        let own = || transit(timestamp, clock_rate, now);
+        let mut jitter = Jitter {
+            scaled: self.jitter,
+            transit: self.transit.unwrap_or_else(own),
+            least_transit: self.least.unwrap_or_else(own),
+        };
+        if self.transit.is_some() {
+            jitter.add(timestamp, clock_rate, now);
         }
-        self.transit = Some(transit);
-        let least = self.least.unwrap_or(transit);
-        let is_less = transit.wrapping_sub(least).cast_signed() < 0;
-        self.least = Some(if is_less { transit } else { least });
+        self.set_jitter(jitter);
+    }
+
+    /// Returns `None` before the first packet of an interval.
+    pub fn jitter_state(&self) -> Option<Jitter> {
+        Some(Jitter { scaled: self.jitter, transit: self.transit?, least_transit: self.least? })
+    }
+
+    fn set_jitter(&mut self, jitter: Jitter) {
+        self.jitter = jitter.scaled;
+        self.transit = Some(jitter.transit);
+        self.least = Some(jitter.least_transit);
+    }
+
+    /// Counts packets that followed the highest without a gap. `jitter` is the state after the last of them.
+    pub fn add_in_order(&mut self, packets: u16, jitter: Jitter) {
+        let Some(source) = &mut self.source else { return };
+        let (highest, has_wrapped) = source.highest.overflowing_add(packets);
+        source.highest = highest;
+        source.cycles += u32::from(has_wrapped);
+        self.received += u64::from(packets);
+        self.set_jitter(jitter);
     }
 
     /// Returns the increase in transit time since the source's first interval, in µs, comparing the fastest

@@ -78,6 +78,13 @@ pub(super) fn set_media(media: &media::Status) {
     t::MEDIA_LEGS.set(float(media.legs as u64));
     t::RTP_RECEIVED.total(counters.rtp_received);
     t::RTP_SENT.total(counters.rtp_sent);
+    t::KERNEL_STREAMS.set(float(media.kernel_streams as u64));
+    t::KERNEL_PACKETS.total(counters.kernel_relayed);
+    t::KERNEL_SUSPENSIONS.total(counters.kernel_suspensions);
+    t::KERNEL_SOFTIRQ.set(f64::from(media.softirq_percent) / 100.0);
+    for cause in pop_media::media::offload::StopCause::ALL {
+        t::KERNEL_STOPS.total_of("cause", cause.name(), counters.kernel_stops(cause));
+    }
     t::RTCP_RECEIVED.total(counters.rtcp_received);
     t::RTCP_SENT.total(counters.rtcp_sent);
     t::TRANSCODED.total(counters.transcoded);

@@ -23,6 +23,7 @@ use pop_sip::sip::Transport;
 
 use crate::config::{Config, SipListen, advertised_address};
 use crate::facts::host::{self, Ticks};
+use crate::media::kernel::{self, Unavailable};
 use crate::outbox;
 use crate::sip_tls::{CertificateError, Certificates};
 use crate::sockets::{self, BindError};
@@ -88,9 +89,20 @@ pub fn check(config: &Config, wall: SystemTime) -> Findings {
     findings.notes.extend(control(config));
     findings.notes.extend(heir(config));
     findings.notes.extend(machine(config));
+    findings.notes.extend(kernel_relay(config));
     findings.notes.extend(outbox::notes(&config.outbox, &config.data_dir));
     findings.notes.extend(config.inherit.iter().flat_map(inherited));
     findings
+}
+
+/// Only a check that runs as the service knows the service's capabilities.
+fn kernel_relay(config: &Config) -> Option<String> {
+    let is_unit = std::env::var_os("STATE_DIRECTORY").is_some();
+    match kernel::find_obstacle(config).err().filter(|_| config.is_pop)? {
+        Unavailable::SwitchedOff => None,
+        Unavailable::NoCapabilities if !is_unit => None,
+        why => Some(format!("the kernel relay will be off: {why}")),
+    }
 }
 
 fn unchecked_revocation_lists(config: &Config) -> Option<String> {

@@ -68,6 +68,7 @@ impl From<NodeFile> for File {
             ports: None,
             shared_port: Some(1_024),
             threads: None,
+            kernel_relay: KernelRelay::Auto,
             dscp: dscp(),
         };
         Self {
@@ -162,6 +163,16 @@ pub(super) struct Media {
     pub(super) threads: Option<u8>,
     #[serde(default = "dscp")]
     pub(super) dscp: u8,
+    #[serde(default)]
+    pub(super) kernel_relay: KernelRelay,
+}
+
+#[derive(Deserialize, Default, PartialEq, Eq)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum KernelRelay {
+    #[default]
+    Auto,
+    Off,
 }
 
 /// Expedited forwarding, as RFC 4594 §4.1 recommends for voice.

@@ -165,6 +165,8 @@ pub struct Config {
     /// `[media] threads` is given: each stays on a core of its own.
     pub media_pinned: bool,
     pub media_dscp: u8,
+    /// `[media] kernel_relay` is not "off".
+    pub kernel_relay: bool,
     /// `[overlay] listen` has one address for each upstream.
     pub overlay_listen: Vec<SocketAddr>,
     /// `[overlay] advertise` is what other POPs dial, for each upstream.
@@ -246,6 +248,7 @@ impl Config {
         let advertised = listen.as_ref().and_then(|_| found.ok(advertise(&file.overlay)));
         let export =
             crate::export::Settings::read(file.admin.hep.as_deref(), file.admin.otlp.as_deref());
+        let media = media_addresses("media", "address", &file.media.address);
         let read_sip = || sip_listen("sip", "listen", &file.sip.listen);
         let mut config = Self {
             id,
@@ -265,13 +268,12 @@ impl Config {
             sip_certificates: file.sip.certificate.clone(),
             advertise: advertise::read(&file.sip, &file.media, &mut found),
             liveness: liveness(&file.sip, &mut found),
-            media_addresses: found
-                .ok(media_addresses("media", "address", &file.media.address))
-                .unwrap_or(loopback.into()),
+            media_addresses: found.ok(media).unwrap_or(loopback.into()),
             opus_complexity: found.ok(opus_complexity(file.media.opus_complexity)).flatten(),
             media_ports: found.ok(media_ports(&file.media)).unwrap_or(1024..=u16::MAX),
             media_shared: file.media.shared_port.is_some(),
             media_threads: found.ok(media_threads(file.media.threads)).unwrap_or(1),
+            kernel_relay: file.media.kernel_relay == file::KernelRelay::Auto,
             // Members on one host would all take the same cores.
             media_pinned: file.media.threads.is_some() && file.pop.site.is_none(),
             media_dscp: found.ok(media_dscp(file.media.dscp)).unwrap_or_default(),

@@ -16,7 +16,7 @@ impl Ticks {
         Self::parse(&read_to_string("/proc/stat").unwrap_or_default())
     }
 
-    fn parse(text: &str) -> Self {
+    pub(crate) fn parse(text: &str) -> Self {
         let core = |line: &str| {
             let mut words = line.split_ascii_whitespace();
             let name = words.next().filter(|name| name.starts_with("cpu") && *name != "cpu")?;
@@ -27,7 +27,7 @@ impl Ticks {
         Self(text.lines().filter_map(core).collect())
     }
 
-    fn softirq_percent(&self, before: &Self) -> BTreeMap<String, u64> {
+    pub(crate) fn softirq_percent(&self, before: &Self) -> BTreeMap<String, u64> {
         let mut percent = BTreeMap::new();
         for (name, (softirq, all)) in &self.0 {
             let (softirq_before, all_before) = before.0.get(name).copied().unwrap_or_default();

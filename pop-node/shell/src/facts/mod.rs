@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use mesh_host::diagnosis::facts::{
-    CONNTRACK_DROPS, EventCount, LinkFacts, PopFacts, ProcessFacts, RATED, RATED_BAD,
-    REPUTATION_MISSED, SCREENING_WITHOUT_APP, STIR_PREFIX,
+    CONNTRACK_DROPS, EventCount, KERNEL_SUSPENSIONS, LinkFacts, PopFacts, ProcessFacts, RATED,
+    RATED_BAD, REPUTATION_MISSED, SCREENING_WITHOUT_APP, STIR_PREFIX,
 };
 use pop_core::pop::Refusal;
 use pop_core::symptoms::Tally;
@@ -39,6 +39,7 @@ use crate::callers::Callers;
 use crate::clock::unix_ms;
 use crate::config::Config;
 use crate::drops::Reason;
+use crate::media::kernel::Unavailable;
 use crate::sip_tls::Certificates;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -160,6 +161,7 @@ impl FactCollector {
             };
             self.note(RATED, Rating::ALL.into_iter().map(rated).sum());
             self.note(RATED_BAD, rated(Rating::Bad) + rated(Rating::Unusable));
+            self.note(KERNEL_SUSPENSIONS, media.counters.kernel_suspensions);
             self.busy_percent = media.busy_percent;
         }
         let view_is_live = self.page.control.live.load(Ordering::Relaxed);
@@ -234,9 +236,13 @@ impl FactCollector {
             facts.host = host::collect(&self.config, &oldest.ticks, &newest.ticks);
         }
         let ports = &self.config.media_ports;
+        let obstacle = self.page.media.kernel_relay().err();
         PopFacts {
             media_ports: format!("{}-{}", ports.start(), ports.end()),
             busy_percent: self.busy_percent,
+            kernel_relay_obstacle: obstacle
+                .filter(|it| **it != Unavailable::SwitchedOff)
+                .map(ToString::to_string),
             certificate: mesh_identity::renew::facts(),
             sip_certificates: self.certificates.describe_expiring(),
             sip_certificate_names: self.certificates.names(),

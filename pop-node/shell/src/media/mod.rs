@@ -11,6 +11,7 @@
 //! packet means is left to the core, and QUIC to `link`.
 
 mod cores;
+pub mod kernel;
 mod lateness;
 mod links;
 mod load;
@@ -33,6 +34,7 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
+use kernel::{KernelRelay, Unavailable};
 use newest::DropOldestQueue;
 use pop_core::pop::MediaAddresses;
 use pop_media::media::{
@@ -93,6 +95,7 @@ pub struct Handle {
     inlets: Arc<[ThreadQueues]>,
     drops: Drops,
     fingerprint: Fingerprint,
+    kernel: Result<Arc<KernelRelay>, Unavailable>,
 }
 
 struct ThreadQueues {
@@ -213,8 +216,16 @@ impl Handle {
             .unwrap_or_default()
     }
 
-    /// Returns how full the fullest queue of datagrams is.
+    pub fn kernel_relay(&self) -> Result<&KernelRelay, &Unavailable> {
+        self.kernel.as_deref()
+    }
+
+    /// Returns how full the fullest queue of datagrams is. A network device does not report its own, which
+    /// counts as full while the kernel relay has no time left for it.
     pub fn queue_percent(&self) -> u32 {
+        if self.kernel_relay().is_ok_and(|relay| relay.monitor().is_saturated()) {
+            return 100;
+        }
         let waiting = self.inlets.iter().map(|inlet| inlet.datagrams.waiting()).max().unwrap_or(0);
         u32::try_from(waiting * 100 / DATAGRAMS_MAX).unwrap_or(100)
     }
@@ -257,7 +268,8 @@ impl Handle {
 
     /// Asks for figures, of all threads together; `None` if one is gone or busy.
     pub async fn status(&self) -> Option<Status> {
-        let mut sum = Status::default();
+        let softirq = self.kernel_relay().map(|relay| relay.monitor().softirq_percent(None));
+        let mut sum = Status { softirq_percent: softirq.unwrap_or(0), ..Status::default() };
         for answer in self.ask(Order::Status)? {
             sum.add(answer.await.ok()?);
         }
@@ -265,7 +277,7 @@ impl Handle {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct ThreadSettings {
     /// All legs of the first thread use this RTP port (RTCP the next) at these addresses, and those of the
     /// next thread the next pair, instead of a pair for each leg.
@@ -276,13 +288,20 @@ pub struct ThreadSettings {
     pub threads: u8,
     /// Each thread stays on a core of its own.
     pub pinned: bool,
+    pub kernel: Result<Arc<KernelRelay>, Unavailable>,
 }
 
 impl Default for ThreadSettings {
     /// The default is one thread and a port pair for each leg, with expedited forwarding (RFC 3246), as RFC
     /// 4594 §4.1 wants for voice.
     fn default() -> Self {
-        Self { shared: None, dscp: 46, threads: 1, pinned: false }
+        Self {
+            shared: None,
+            dscp: 46,
+            threads: 1,
+            pinned: false,
+            kernel: Err(Unavailable::SwitchedOff),
+        }
     }
 }
 
@@ -318,13 +337,15 @@ pub fn start_configured(
         // SSRCs of two threads shall not be the same.
         let seed = config.seed.wrapping_add(u64::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let config = MediaConfig { seed, ..config.clone() };
-        let (inlet, thread) = start_one(number, core, thread_settings, clock, config, output)?;
+        let (inlet, thread) = start_one(number, core, &thread_settings, clock, config, output)?;
         inlets.push(inlet);
         threads.push(thread);
     }
     let responder = Responder::new()?;
     let fingerprint = responder.fingerprint();
-    let handle = Handle { inlets: inlets.into(), drops: drops.clone(), fingerprint };
+    let kernel = thread_settings.kernel;
+    kernel.iter().try_for_each(|relay| relay.monitor().start())?;
+    let handle = Handle { inlets: inlets.into(), drops: drops.clone(), fingerprint, kernel };
     // The media threads end with their last handle, and this thread with them.
     let inlets = Arc::downgrade(&handle.inlets);
     let deliver = move |leg, step| {
@@ -340,7 +361,7 @@ pub fn start_configured(
 fn start_one(
     number: u8,
     core: Option<usize>,
-    thread_settings: ThreadSettings,
+    thread_settings: &ThreadSettings,
     clock: Clock,
     config: MediaConfig,
     output: thread::Output,
@@ -351,6 +372,9 @@ fn start_one(
         shared::Shared::open(addresses, port, thread_settings.dscp, &poll)
     });
     let shared = shared.transpose()?;
+    let kernel = thread_settings.kernel.as_ref().ok().map(|relay| relay.open_thread(number, clock));
+    let kernel = kernel.transpose()?;
+    let dscp = thread_settings.dscp;
     let wake = Arc::new(Wake {
         waker,
         pending: AtomicBool::new(false),
@@ -365,7 +389,7 @@ fn start_one(
         if let Some(core) = core {
             cores::pin_to_core(core);
         }
-        let network = thread::Network { poll, shared, dscp: thread_settings.dscp };
+        let network = thread::Network { poll, shared, kernel, dscp };
         thread::Thread::new(network, inputs, output, clock, config).run();
     };
     let join = std::thread::Builder::new().name(format!("media{number}")).spawn(run)?;

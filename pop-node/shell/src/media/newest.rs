@@ -58,7 +58,12 @@ mod tests {
         let (datagrams, thread) = queue(3);
         let drops = Drops::default();
         let inlets = Arc::new([ThreadQueues { orders, datagrams, wake }]);
-        let media = Handle { inlets, drops: drops.clone(), fingerprint: <_>::default() };
+        let media = Handle {
+            inlets,
+            drops: drops.clone(),
+            fingerprint: <_>::default(),
+            kernel: Err(crate::media::kernel::Unavailable::SwitchedOff),
+        };
         let peer = PopId::new("iad1").unwrap();
         for n in 0..5_u8 {
             media.datagram(&peer, Bytes::from(vec![n]));

@@ -43,6 +43,7 @@ impl MediaQueues {
         let (datagrams, datagrams_in) = newest::queue(DATAGRAMS_MAX);
         let inputs = Inputs { orders: orders_in, datagrams: datagrams_in, wake: wake.clone() };
         let handle = Handle {
+            kernel: Err(super::kernel::Unavailable::SwitchedOff),
             inlets: Arc::new([ThreadQueues { orders, datagrams, wake }]),
             drops: drops.clone(),
             fingerprint: <_>::default(),

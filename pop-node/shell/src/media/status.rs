@@ -19,8 +19,11 @@ pub struct Status {
     /// The lowest libopus complexity in use.
     pub opus_complexity: Option<u8>,
     pub threads: Vec<ThreadFigures>,
-    /// The load of the busiest thread in the last second.
+    /// The load of the busiest thread in the last second, or of the core that relays most in the kernel.
     pub busy_percent: u32,
+    pub kernel_streams: usize,
+    /// Of the busiest core; 0 without the kernel relay.
+    pub softirq_percent: u32,
 }
 
 impl Status {
@@ -34,6 +37,7 @@ impl Status {
             }
         }
         self.legs += other.legs;
+        self.kernel_streams += other.kernel_streams;
         self.busy_percent = self.busy_percent.max(other.busy_percent);
         let lowest = self.opus_complexity.into_iter().chain(other.opus_complexity).min();
         self.opus_complexity = lowest;
@@ -83,7 +87,7 @@ mod tests {
                 legs,
                 opus_complexity: Some(complexity),
                 threads,
-                busy_percent: 0,
+                ..Status::default()
             }
         };
         let mut sum = Status::default();

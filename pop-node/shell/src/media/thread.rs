@@ -21,6 +21,7 @@ use proto::time::{Instant, earlier};
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
+use super::kernel::{Lease, Table};
 use super::links::Links;
 use super::load::Load;
 use super::overlay::OverlayWatch;
@@ -59,6 +60,7 @@ pub(super) struct Output {
 pub(super) struct Network {
     pub(super) poll: Poll,
     pub(super) shared: Option<Shared>,
+    pub(super) kernel: Option<(Table, Lease)>,
     pub(super) dscp: u8,
 }
 
@@ -70,6 +72,7 @@ pub(super) struct Thread {
     /// The clock is read before and after waiting, and after the packets.
     now: Instant,
     media: Media,
+    lease: Option<Lease>,
     sockets: Sockets,
     /// Shared sockets, used instead of per-leg sockets.
     shared: Option<(Shared, Batch)>,
@@ -96,7 +99,7 @@ pub(super) struct Thread {
 
 impl Thread {
     pub(super) fn new(
-        Network { poll, shared, dscp }: Network,
+        Network { poll, shared, kernel, dscp }: Network,
         inputs: Inputs,
         output: Output,
         clock: Clock,
@@ -105,9 +108,14 @@ impl Thread {
         let seed = config.seed;
         let media = Media::new(config, clock.now());
         let media = if shared.is_some() { media.with_shared_port() } else { media };
+        let (media, lease) = match kernel {
+            Some((table, lease)) => (media.with_offload(Box::new(table)), Some(lease)),
+            None => (media, None),
+        };
         Self {
             poll,
             media,
+            lease,
             shared: shared.map(|shared| (shared, Batch::new())),
             dscp,
             made: Vec::new(),
@@ -176,7 +184,12 @@ impl Thread {
         if self.media.poll_timeout().is_some_and(|at| at <= self.now) {
             self.media.handle_timeout(self.now);
         }
-        if let Some(load) = self.load.measure(self.now) {
+        let lease = self.lease.as_mut().filter(|_| self.media.offloaded_streams() > 0);
+        let monitor = lease.map(|lease| {
+            lease.renew(self.now);
+            lease.monitor()
+        });
+        if let Some(load) = self.load.measure(monitor, self.now) {
             self.media.handle_load(load);
         }
         self.transmit();
@@ -246,7 +259,8 @@ impl Thread {
         }
     }
 
-    fn status(&self) -> Status {
+    fn status(&mut self) -> Status {
+        self.media.collect_offloaded();
         let counters = self.media.counters().clone();
         let legs = self.media.legs();
         let mut status = Status::default();
@@ -262,6 +276,7 @@ impl Thread {
             opus_complexity,
             threads,
             busy_percent: self.load.percent,
+            kernel_streams: self.media.offloaded_streams(),
             ..status
         }
     }

@@ -62,6 +62,9 @@ async fn supervise(config: Config) -> io::Result<ExitStatus> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut hangup = signal(SignalKind::hangup())?;
     let (mut worker, socket) = start_worker()?;
+    // The worker has inherited them. The thread of the log must not.
+    crate::media::kernel::capabilities::give_up()?;
+    let _log = crate::log::start();
     let mut resigner = Resigner::new(config);
     let mut buffer = vec![0; MESSAGE_BYTES_MAX];
     let mut is_stopping = false;

@@ -69,6 +69,8 @@ async fn measure(ip: &str, numbers: u64) -> Cost {
     node.registered.lock().unwrap().push(wire::RegisterPopRequest::default());
     mesh.issue("fra1", "fra1", (-1, 30));
     let config = mesh.toml("fra1", "fra1", ip).replace(&format!("{ip}:7000"), &address.to_string());
+    // Loading the kernel relay would set the peak of memory.
+    let config = config.replace("[media]\n", "[media]\nkernel_relay = 'off'\n");
     fs::write(mesh.path("pop.toml"), config).unwrap();
     let data = mesh.path("data-fra1");
     fs::create_dir(&data).unwrap();

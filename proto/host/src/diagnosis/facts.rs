@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// Names in [`PopFacts::counted`], beside those of refusals and drops in the metrics.
 pub const CONNTRACK_DROPS: &str = "conntrack_drops";
+pub const KERNEL_SUSPENSIONS: &str = "kernel_relay_suspensions";
 pub const REPUTATION_MISSED: &str = "reputation_missed";
 pub const SCREENING_WITHOUT_APP: &str = "screening_without_app";
 /// The result of a verification follows.
@@ -29,6 +30,8 @@ pub struct PopFacts {
     pub media_ports: String,
     /// The load of the busiest media thread.
     pub busy_percent: u32,
+    /// Why the kernel relay is not loaded, unless it is switched off.
+    pub kernel_relay_obstacle: Option<String>,
     /// At least this many halves have had no guardian in each of the last samples.
     pub unguarded: usize,
     pub view_is_stale: bool,

@@ -1,5 +1,6 @@
 //! CPU and memory of processes, and who runs where.
 
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -51,6 +52,25 @@ pub(in crate::bench) fn of(pid: u32) -> Result<Usage> {
     let rss = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let rss = rss.and_then(|rss| rss.trim().trim_end_matches(" kB").parse().ok());
     Ok(Usage { cpu, by_thread, rss_kib: rss.context("no VmRSS")? })
+}
+
+/// Returns the CPU time of the calling thread, and that of soft interrupts which no other thread is charged.
+/// A kernel without `CONFIG_IRQ_TIME_ACCOUNTING` charges them to the thread that they interrupt.
+pub(in crate::bench) fn own_and_softirq() -> Result<Duration> {
+    let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
+    let number = |text: &str, at| {
+        text.split_whitespace().nth(at).and_then(|it| it.parse().ok()).unwrap_or(0)
+    };
+    let mut time: Duration = nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID.now()?.into();
+    if Path::new("/proc/pressure/irq").exists() {
+        return Ok(time + Duration::from_millis(10 * number(&read("/proc/stat".as_ref()), 7)));
+    }
+    for process in std::fs::read_dir("/proc")?.flatten().map(|entry| entry.path()) {
+        if read(&process.join("comm")).starts_with("ksoftirqd/") {
+            time += Duration::from_nanos(number(&read(&process.join("schedstat")), 0));
+        }
+    }
+    Ok(time)
 }
 
 /// Idle time of all cores since boot, s.

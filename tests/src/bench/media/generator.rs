@@ -65,6 +65,12 @@ impl Sockets {
         Ok(Self(all))
     }
 
+    /// The callers' sockets of these, and the callees' of `other`.
+    pub(super) fn with_callees_of(self, other: Self) -> Self {
+        let pairs = self.0.into_iter().zip(other.0).enumerate();
+        Self(pairs.map(|(at, (own, other))| if at % 2 == 0 { own } else { other }).collect())
+    }
+
     /// What call number `call` says in its SDP: the caller's address, the callee's.
     pub(super) fn addresses(&self, call: usize) -> Result<(SocketAddr, SocketAddr)> {
         let at = |side| self.0.get(socket_of(2 * call + side)).context("no socket");
@@ -139,6 +145,8 @@ pub(super) struct Report {
     pub(super) usage: Vec<Usage>,
     /// The system's idle share of one core, in the window.
     pub(super) idle_cores: f64,
+    /// Of the generator and of soft interrupts, in the window.
+    pub(super) other_cpu: Duration,
 }
 
 impl Report {
@@ -238,10 +246,12 @@ impl Generator<'_> {
         let started = std::time::Instant::now();
         let mut before = Vec::new();
         let mut idle = 0.0;
+        let mut other_cpu = Duration::ZERO;
         for tick in 0..end {
             if tick == begin {
                 before = run.pids.iter().map(|pid| cpu::of(*pid)).collect::<Result<Vec<_>>>()?;
                 idle = cpu::idle_seconds()?;
+                other_cpu = cpu::own_and_softirq()?;
                 self.window.0 = unix_ns();
             }
             let due = started + TICK * tick;
@@ -255,6 +265,7 @@ impl Generator<'_> {
             self.drain()?;
         }
         self.window.1 = unix_ns();
+        self.report.other_cpu = cpu::own_and_softirq()?.saturating_sub(other_cpu);
         let seconds = run.window.as_secs_f64();
         self.report.idle_cores = (cpu::idle_seconds()? - idle) / seconds;
         for (pid, before) in run.pids.iter().zip(before) {

@@ -9,6 +9,7 @@ mod memory;
 mod most;
 mod pop;
 pub(in crate::bench) mod rtpengine;
+mod veth;
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -166,7 +167,10 @@ fn add(
 }
 
 /// Groups of figures, in the order they run.
-const GROUPS: [&str; 15] = [
+const GROUPS: [&str; 18] = [
+    "veth-relay-500",
+    "veth-two-pops-300",
+    "veth-six-peers-300",
     "relay-500",
     "relay-900",
     "shared-500",
@@ -185,7 +189,16 @@ const GROUPS: [&str; 15] = [
 ];
 
 /// Groups that take any number of calls: a slow machine relays fewer than are asked for here.
-const COUNTED: [&str; 5] = ["relay", "shared", "srtp", "two-pops", "six-peers"];
+const COUNTED: [&str; 8] = [
+    "relay",
+    "shared",
+    "srtp",
+    "two-pops",
+    "six-peers",
+    "veth-relay",
+    "veth-two-pops",
+    "veth-six-peers",
+];
 
 /// The kind of a group and its calls, where it has a number of them.
 fn parts(group: &str) -> (&str, usize) {
@@ -196,6 +209,9 @@ fn parts(group: &str) -> (&str, usize) {
 
 async fn measure(group: &str, table: &mut Table, turns: usize) -> Result<()> {
     match parts(group) {
+        ("veth-relay", calls) => veth::compare(table, turns, calls, 0).await,
+        ("veth-two-pops", calls) => veth::compare(table, turns, calls, 1).await,
+        ("veth-six-peers", calls) => veth::compare(table, turns, calls, 6).await,
         ("relay", calls) => figures::relay(table, turns, calls, RelayMode::OnePop).await,
         ("shared", calls) => figures::relay(table, turns, calls, RelayMode::SharedPort).await,
         ("srtp", calls) => figures::srtp(table, turns, calls).await,

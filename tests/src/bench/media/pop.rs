@@ -1,5 +1,7 @@
 //! Calls through real POPs.
 
+use std::net::IpAddr;
+
 use anyhow::{Context, Result};
 use chaos::lab::{Node, SIP_PORT};
 use pop_media::srtp::{Crypto, SrtpKeys};
@@ -90,6 +92,12 @@ impl Calls {
 
     /// A mesh that takes so many calls, and has none yet.
     pub(super) async fn ready(most: usize, way: RelayMode) -> Result<Self> {
+        Self::ready_at(most, way, Vec::new()).await
+    }
+
+    /// The same with these media addresses. On loopback only the CPU time of processes counts, so the kernel
+    /// relay is off there.
+    pub(super) async fn ready_at(most: usize, way: RelayMode, media: Vec<IpAddr>) -> Result<Self> {
         let peers = match way {
             RelayMode::Peers(peers) => peers,
             _ => matches!(way, RelayMode::ThreadsAcross(_)).into(),
@@ -105,6 +113,8 @@ impl Calls {
         let scene = Scene::with(
             |topology| {
                 topology.max_calls = most;
+                topology.kernel_relay = !media.is_empty();
+                topology.public = media;
                 topology.pops.extend((2..=peers).map(|n| (format!("iad{n}"), "us".to_owned())));
                 topology.shared_media = shared_threads.is_some();
                 topology.media_threads = Some(shared_threads.unwrap_or(1));

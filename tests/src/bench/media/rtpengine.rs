@@ -1,10 +1,10 @@
 //! The peer: rtpengine in user space, steered over its NG protocol (bencode over UDP).
 
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use chaos::lab::process::Process;
 
 use super::super::sip;
@@ -13,7 +13,6 @@ use super::generator::{Sockets, Target};
 use super::pop::{KEY, keys};
 use crate::peers::rtpengine::{self, CONTROL_PORT};
 
-const HERE: Ipv4Addr = super::PEER;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running rtpengine.
@@ -25,8 +24,13 @@ pub(in crate::bench) struct Rtpengine {
 
 impl Rtpengine {
     pub(in crate::bench) async fn start(dir: &Path) -> Result<Self> {
-        let process = rtpengine::start(dir, HERE.into(), 2_400..=25_900).await?;
-        let socket = UdpSocket::bind((HERE, 0))?;
+        Self::start_at(dir, super::PEER.into()).await
+    }
+
+    pub(super) async fn start_at(dir: &Path, address: IpAddr) -> Result<Self> {
+        let process = rtpengine::start(dir, address, 2_400..=25_900).await?;
+        let socket = UdpSocket::bind((address, 0))?;
+        socket.connect((address, CONTROL_PORT))?;
         socket.set_read_timeout(Some(TIMEOUT))?;
         cpu::isolate(process.pid());
         Ok(Self { process, socket, cookies: 0 })
@@ -39,33 +43,53 @@ impl Rtpengine {
     /// Offer and answer of one call.
     pub(super) fn call(&mut self, sockets: &Sockets, call: usize, srtp: bool) -> Result<Target> {
         let (caller, callee) = sockets.addresses(call)?;
-        let id = format!("bench-{call}");
-        let from = format!("f{call}");
-        let to = format!("t{call}");
-        let offer = sdp(caller, srtp.then_some(KEY));
-        let offered = self.command(&[
-            ("ICE", "remove"),
-            ("call-id", &id),
-            ("command", "offer"),
-            ("from-tag", &from),
-            ("sdp", &offer),
-            ("transport-protocol", "RTP/AVP"),
-        ])?;
-        let answer = sdp(callee, None);
-        let answered = self.command(&[
-            ("ICE", "remove"),
-            ("call-id", &id),
-            ("command", "answer"),
-            ("from-tag", &from),
-            ("sdp", &answer),
-            ("to-tag", &to),
-        ])?;
+        let offered = self.offer(call, &sdp(caller, srtp.then_some(KEY)), "RTP/AVP")?;
+        let answered = self.answer(call, &sdp(callee, None))?;
         let srtp = if srtp {
             Some(keys(&sip::key(&answered).context("rtpengine gave no key")?)?)
         } else {
             None
         };
         Ok(Target { caller: media(&answered)?, callee: media(&offered)?, srtp })
+    }
+
+    /// One call through this and `next`, with SRTP between the two.
+    pub(super) fn call_through(
+        &mut self,
+        next: &mut Self,
+        sockets: &Sockets,
+        call: usize,
+    ) -> Result<Target> {
+        let (caller, callee) = sockets.addresses(call)?;
+        let between = self.offer(call, &sdp(caller, None), "RTP/SAVP")?;
+        let offered = next.offer(call, sdp_of(&between)?, "RTP/AVP")?;
+        let between = next.answer(call, &sdp(callee, None))?;
+        ensure!(between.contains("a=crypto"), "no SRTP between the two: {between}");
+        let answered = self.answer(call, sdp_of(&between)?)?;
+        Ok(Target { caller: media(&answered)?, callee: media(&offered)?, srtp: None })
+    }
+
+    fn offer(&mut self, call: usize, sdp: &str, protocol: &str) -> Result<String> {
+        self.command(&[
+            ("DTLS", "off"),
+            ("ICE", "remove"),
+            ("call-id", &format!("bench-{call}")),
+            ("command", "offer"),
+            ("from-tag", &format!("f{call}")),
+            ("sdp", sdp),
+            ("transport-protocol", protocol),
+        ])
+    }
+
+    fn answer(&mut self, call: usize, sdp: &str) -> Result<String> {
+        self.command(&[
+            ("ICE", "remove"),
+            ("call-id", &format!("bench-{call}")),
+            ("command", "answer"),
+            ("from-tag", &format!("f{call}")),
+            ("sdp", sdp),
+            ("to-tag", &format!("t{call}")),
+        ])
     }
 
     /// Sends a dictionary (keys in order), returns the answer as text.
@@ -79,7 +103,7 @@ impl Rtpengine {
         self.cookies += 1;
         let cookie = format!("{}_{}", std::process::id(), self.cookies);
         let body: String = fields.iter().map(|(key, value)| string(key) + value).collect();
-        self.socket.send_to(format!("{cookie} d{body}e").as_bytes(), (HERE, CONTROL_PORT))?;
+        self.socket.send(format!("{cookie} d{body}e").as_bytes())?;
         let mut buffer = vec![0; 65_536];
         loop {
             let length = self.socket.recv(&mut buffer).context("rtpengine does not answer")?;
@@ -115,4 +139,10 @@ fn sdp(media: SocketAddr, key: Option<&str>) -> String {
 
 pub(in crate::bench) fn media(answer: &str) -> Result<SocketAddr> {
     sip::media(answer.split_once("3:sdp").context("no SDP in the answer")?.1)
+}
+
+fn sdp_of(answer: &str) -> Result<&str> {
+    let (length, rest) =
+        answer.split_once("3:sdp").and_then(|(_, it)| it.split_once(':')).context("no SDP")?;
+    rest.get(..length.parse()?).context("the SDP is cut off")
 }

@@ -29,8 +29,13 @@ const CAUSES: &str = "ack_missing cut_on_hold interrupts_on_one_core large_invit
     clock_off control_disk_slow";
 const DEFENCES: &str = "pop_sick trunk_down overloaded not_registered cap_reached destination_closed sudden_change source_banned";
 /// Findings that may be true of the busy machine that runs the test.
-const OF_THE_MACHINE: [&str; 4] =
-    ["control_disk_slow", "disk_low", "poor_audio", "interrupts_on_one_core"];
+const OF_THE_MACHINE: [&str; 5] = [
+    "control_disk_slow",
+    "disk_low",
+    "poor_audio",
+    "interrupts_on_one_core",
+    "kernel_relay_unused",
+];
 
 /// Returns the exit code, and all that was printed.
 async fn meshctl(mesh: &Mesh, words: &str) -> Result<(Option<i32>, String)> {

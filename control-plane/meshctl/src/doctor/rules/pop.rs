@@ -1,6 +1,8 @@
 //! Rules about a POP as a whole.
 
-use mesh_host::diagnosis::facts::{CONNTRACK_DROPS, PopFacts, RATED, RATED_BAD};
+use mesh_host::diagnosis::facts::{
+    CONNTRACK_DROPS, KERNEL_SUSPENSIONS, PopFacts, RATED, RATED_BAD,
+};
 use mesh_host::diagnosis::{Finding, host};
 
 use super::calls::Calls;
@@ -10,6 +12,8 @@ use crate::doctor::gather::{Facts, PopStatus};
 
 /// Fewer drops amount to less than one second of one call.
 const DROPS_MIN: u64 = 50;
+/// Below this load, the kernel relay would save nothing that is needed.
+const BUSY_PERCENT: u32 = 50;
 const DISK_LOW_BYTES: u64 = 256 << 20;
 
 pub(super) fn judge(site: &PopStatus, facts: &Facts) -> Vec<Finding> {
@@ -46,6 +50,7 @@ pub(super) fn judge(site: &PopStatus, facts: &Facts) -> Vec<Finding> {
     found.extend(mesh::certificate(report.certificate.as_ref(), facts));
     found.extend(callers::judge(report));
     found.extend(capacity(report));
+    found.extend(kernel_relay(report));
     found.extend(audio_quality(report));
     found.extend(risks(report, facts));
     found
@@ -72,6 +77,25 @@ fn merge_into_closed_ports(report: &PopFacts, found: &mut Vec<Finding>) {
         closed.calls = one.calls;
     }
     found.push(closed);
+}
+
+fn kernel_relay(report: &PopFacts) -> Option<Finding> {
+    let suspended = report.count(KERNEL_SUSPENSIONS).count;
+    let (fix, evidence) = match &report.kernel_relay_obstacle {
+        Some(obstacle) => ("Remove the cause below, and restart the POP.", obstacle.clone()),
+        None if suspended > report.calls as u64 => (
+            "Look at the causes in pop_kernel_relay_stops_total: \"route\" means a tunnel, NAT on this host \
+             or a device that came up after the POP, and \"sequence\" means loss.",
+            format!("the kernel gave streams back to user space {suspended} times"),
+        ),
+        None => return None,
+    };
+    let sentence = "The POP is busy, and relays in user space what its kernel could relay.";
+    (report.busy_percent >= BUSY_PERCENT).then(|| {
+        Finding::new("kernel_relay_unused", sentence, fix)
+            .because(evidence)
+            .because(format!("the busiest media thread is at {} %", report.busy_percent))
+    })
 }
 
 fn capacity(report: &PopFacts) -> Vec<Finding> {

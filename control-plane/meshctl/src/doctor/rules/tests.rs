@@ -98,6 +98,10 @@ fn a_pop_is_judged_by_its_limits() {
         {"calls":89,"calls_limit":100,"unguarded":3,"counted":{"media_socket_full":{"count":3}}}
         near_capacity {"calls":90,"calls_limit":100}
         overloaded {"calls":90,"calls_limit":100,"counted":{"shed":{"count":1}}}
+        {"busy_percent":49,"kernel_relay_obstacle":"x"}
+        kernel_relay_unused {"busy_percent":50,"kernel_relay_obstacle":"x"}
+        {"busy_percent":80,"calls":9,"counted":{"kernel_relay_suspensions":{"count":9}}}
+        kernel_relay_unused {"busy_percent":80,"calls":9,"counted":{"kernel_relay_suspensions":{"count":10}}}
         media_ports_used_up {"ports_used":95,"ports_limit":100}
         poor_audio {"counted":{"bad_intervals":{"count":20},"rated_intervals":{"count":200}}}
         {"counted":{"bad_intervals":{"count":20},"rated_intervals":{"count":2000}}}

@@ -206,7 +206,7 @@ impl Media {
         let owners = self.browsers.addresses.get(&source).copied().into_iter();
         let others = owners.chain(self.demux.leg_at(source)).filter(|other| *other != id);
         let mut legs = others.filter_map(|other| self.legs.get(&other));
-        legs.any(|leg| leg.latch.find_sender(SILENCE, now) == Some(source))
+        legs.any(|leg| leg.offload.source().or(leg.latch.find_sender(SILENCE, now)) == Some(source))
     }
 
     /// Takes a packet that failed as RTP, if it is STUN or DTLS for a browser's leg. Any other keeps the

@@ -10,6 +10,7 @@ mod loss;
 mod low_bandwidth;
 mod mesh;
 mod noise;
+mod offload;
 mod pauses;
 mod probe;
 mod random;

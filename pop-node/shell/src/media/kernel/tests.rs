@@ -1,0 +1,313 @@
+//! The programs in the kernel against [`Flow::relay`], packet by packet (`BPF_PROG_TEST_RUN`). They need root.
+
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+
+use aya::programs::{TestRun as _, TestRunOptions};
+use pop_media::media::offload::{
+    Flow, FlowId, FlowTable as _, PacketFormat, Progress, Slot, StopCause,
+};
+use pop_media::rtp::{Header, Jitter};
+use proto::time::Duration;
+
+use super::*;
+
+const PASS: u32 = u32::MAX;
+const REDIRECT: u32 = 7;
+
+fn checksum(parts: &[&[u8]]) -> u16 {
+    let word = |pair: &[u8]| u32::from(pair[0]) << 8 | u32::from(*pair.get(1).unwrap_or(&0));
+    let sum: u32 = parts.concat().chunks(2).map(word).sum();
+    !(((sum - 1) % 0xffff + 1) as u16)
+}
+
+fn frame(from: SocketAddr, to: SocketAddr, hop_limit: u8, payload: &[u8]) -> Vec<u8> {
+    let length = payload.len() as u16 + 8;
+    let (ethertype, mut ip, addresses) = match (from.ip(), to.ip()) {
+        (IpAddr::V4(from), IpAddr::V4(to)) => {
+            let [high, low] = (length + 20).to_be_bytes();
+            let mut ip = vec![0x45, 0xb8, high, low, 0, 1, 0x40, 0, hop_limit, 17, 0, 0];
+            let addresses = [from.octets(), to.octets()].concat();
+            let sum = checksum(&[&ip, &addresses]);
+            ip[10..].copy_from_slice(&sum.to_be_bytes());
+            ([8, 0], ip, addresses)
+        }
+        (IpAddr::V6(from), IpAddr::V6(to)) => {
+            let [high, low] = length.to_be_bytes();
+            let ip = vec![0x6b, 0x80, 0, 9, high, low, 17, hop_limit];
+            ([0x86, 0xdd], ip, [from.octets(), to.octets()].concat())
+        }
+        _ => unreachable!(),
+    };
+    ip.extend(&addresses);
+    let udp = [from.port(), to.port(), length].map(u16::to_be_bytes).concat();
+    let sum = match checksum(&[&addresses, &[0, 17], &length.to_be_bytes(), &udp, payload]) {
+        0 => 0xffff,
+        sum => sum,
+    };
+    // With the destination address of loopback, the frame is for this host.
+    [&[0; 6][..], &[2, 0, 0, 0, 0, hop_limit], &ethertype, &ip, &udp, &sum.to_be_bytes(), payload]
+        .concat()
+}
+
+fn rtp(header: Header, payload: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    header.write(&mut bytes);
+    [&bytes, payload].concat()
+}
+
+struct Bench {
+    relay: KernelRelay,
+    table: Table,
+    lease: Lease,
+    clock: Clock,
+    flow: Flow,
+    slot: Slot,
+}
+
+impl Bench {
+    fn new(is_v6: bool) -> Self {
+        use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
+        // The verifier is stricter without CAP_PERFMON.
+        let mut sets = capabilities(None).unwrap();
+        sets.effective &= CapabilitySet::BPF | CapabilitySet::NET_ADMIN;
+        set_capabilities(None, sets).unwrap();
+        let relay = KernelRelay::load(4, 2).unwrap();
+        let clock = Clock::start();
+        let (mut table, lease) = relay.open_thread(1, clock).unwrap();
+        let at = |host: u8, port: u16| {
+            let text =
+                if is_v6 { format!("2001:db8:{host}::{host}") } else { format!("192.0.2.{host}") };
+            SocketAddr::new(text.parse().unwrap(), port)
+        };
+        let flow = Flow {
+            id: FlowId {
+                source: at(2, 4_000),
+                local: at(1, 20_000),
+                ssrc: 0x0102_0304,
+                destination: at(3, 5_000),
+                ssrc_out: 0xa0a1_a2a3,
+            },
+            format: PacketFormat {
+                payload_type: 111,
+                payload_bytes_min: 5,
+                payload_bytes_max: 200,
+                prefix: 0x7800,
+                prefix_mask: 0xff00,
+            },
+            clock_rate: if is_v6 { 48_000 } else { 8_000 },
+            payload_type_out: 96,
+            sequence_offset: 40_000,
+            timestamp_offset: 3_000_000_000,
+            first_sequence: 1,
+            sent_sequence: 0,
+            progress: Progress {
+                packets: 0,
+                payload_bytes: 0,
+                arrival: clock.now(),
+                timestamp: 0,
+                jitter: Jitter { scaled: 80, transit: 5, least_transit: 3 },
+                stopped: None,
+            },
+        };
+        let slot = table.add(&flow).unwrap();
+        Self { relay, table, lease, clock, flow, slot }
+    }
+
+    fn run(&self, program: &str, frame: &[u8]) -> (u32, Vec<u8>) {
+        let mut programs = self.relay.programs.lock().unwrap();
+        let mut out = vec![0; 2_048];
+        let options =
+            TestRunOptions { data_in: Some(frame), data_out: Some(&mut out), ..<_>::default() };
+        let result = find_program(&mut programs, program).unwrap().test_run(options).unwrap();
+        (result.return_value, out[..result.data_size_out as usize].to_vec())
+    }
+
+    /// Source NAT has changed the port.
+    fn leaving(&self, bytes: &[u8]) -> Vec<u8> {
+        frame(SocketAddr::new(self.flow.id.local.ip(), 30_000), self.flow.id.destination, 64, bytes)
+    }
+
+    fn restart(&mut self, first_sequence: u16) {
+        let progress = Progress {
+            packets: 0,
+            payload_bytes: 0,
+            arrival: self.clock.now(),
+            stopped: None,
+            ..self.flow.progress
+        };
+        self.flow = Flow { first_sequence, sent_sequence: !first_sequence, progress, ..self.flow };
+        self.table.restart(self.slot, &self.flow);
+    }
+
+    fn send_from_user_space(&self) {
+        let header = Header {
+            sequence: self.flow.sent_sequence,
+            ssrc: self.flow.id.ssrc_out,
+            ..self.next_header()
+        };
+        let frame = self.leaving(&rtp(header, &[0x78; 40]));
+        assert_eq!(self.run("voxmesh_egress", &frame), (PASS, frame));
+    }
+
+    fn next_header(&self) -> Header {
+        let Flow { first_sequence, progress, .. } = self.flow;
+        let sequence = first_sequence.wrapping_add(progress.packets as u16);
+        Header { marker: false, payload_type: 111, sequence, timestamp: 7, ssrc: self.flow.id.ssrc }
+    }
+
+    fn next_frame(&self) -> Vec<u8> {
+        frame(self.flow.id.source, self.flow.id.local, 57, &rtp(self.next_header(), &[0x78; 40]))
+    }
+
+    fn progress(&self) -> Progress {
+        self.table.read(self.slot).unwrap()
+    }
+
+    fn stop_cause(&self) -> Option<StopCause> {
+        let frame = self.next_frame();
+        let (verdict, _) = self.run("voxmesh_ingress", &frame);
+        let stopped = self.progress().stopped;
+        assert_eq!(verdict, if stopped.is_some() { PASS } else { REDIRECT });
+        stopped
+    }
+}
+
+#[test]
+fn the_program_does_what_its_model_does() {
+    for is_v6 in [false, true] {
+        let mut bench = Bench::new(is_v6);
+        bench.send_from_user_space();
+        let mut seed = 0x1234_5678_9abc_def0_u64;
+        let mut random = |below: u64| {
+            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            (seed >> 24) % below
+        };
+        let mut relayed = 0;
+        for _ in 0..10_000 {
+            if bench.flow.progress.stopped.is_some() && random(3) > 0 {
+                bench.restart(random(65_536) as u16);
+                bench.send_from_user_space();
+            }
+            let timestamp = bench.flow.progress.timestamp.wrapping_add(random(2_000) as u32);
+            let header = Header { marker: random(2) == 0, timestamp, ..bench.next_header() };
+            let length = if random(20) == 0 { random(300) } else { 5 + random(196) };
+            let mut payload = Vec::from_iter((0..length).map(|_| random(256) as u8));
+            payload.iter_mut().take(1).for_each(|toc| *toc = 0x78);
+            let mut bytes = rtp(header, &payload);
+            if random(10) == 0 {
+                let at = random(bytes.len().min(14) as u64) as usize;
+                bytes[at] ^= 1 << random(8);
+            }
+            let id = bench.flow.id;
+            let arriving = frame(id.source, id.local, 57, &bytes);
+            bench.lease.renew(bench.clock.now());
+            let outcome = bench.run("voxmesh_ingress", &arriving);
+            let progress = bench.table.read(bench.slot).unwrap();
+            // A busy machine may hold this thread up for longer than the lease.
+            if let Some(StopCause::Lease | StopCause::Pause) = progress.stopped {
+                bench.flow.progress.stopped = progress.stopped;
+            }
+            let is_relayed = bytes[8..12] == id.ssrc.to_be_bytes()
+                && bench.flow.relay(&mut bytes, progress.arrival);
+            let expected =
+                if is_relayed { (REDIRECT, bench.leaving(&bytes)) } else { (PASS, arriving) };
+            assert_eq!((outcome, progress), (expected, bench.flow.progress));
+            relayed += u32::from(is_relayed);
+        }
+        assert!(relayed > 7_000, "{relayed}");
+    }
+}
+
+#[test]
+fn a_flow_stops_without_a_route_without_a_lease_and_after_a_pause() {
+    let mut bench = Bench::new(false);
+    bench.send_from_user_space();
+    assert_eq!(bench.stop_cause(), Some(StopCause::Lease));
+
+    bench.lease.renew(bench.clock.now() + Duration::from_secs(600));
+    bench.restart(1);
+    assert_eq!(bench.stop_cause(), Some(StopCause::Route), "the last packet has not left");
+    bench.restart(1);
+    bench.send_from_user_space();
+    assert_eq!(bench.stop_cause(), None);
+
+    bench.flow.progress.arrival = bench.clock.now().before(Duration::from_secs(1));
+    bench.table.restart(bench.slot, &bench.flow);
+    assert_eq!(bench.stop_cause(), Some(StopCause::Pause));
+}
+
+#[test]
+fn other_packets_pass_unchanged_and_do_not_stop_the_flow() {
+    for is_v6 in [false, true] {
+        let mut bench = Bench::new(is_v6);
+        bench.lease.renew(bench.clock.now() + Duration::from_secs(600));
+        let good = bench.next_frame();
+        let changed = |at: usize, value: u8| [&good[..at], &[value], &good[at + 1..]].concat();
+        let [protocol, source, destination, ports] =
+            if is_v6 { [20, 37, 53, 54] } else { [23, 29, 33, 34] };
+        let mut others = vec![changed(0, 2), changed(protocol, 6), good[..ports + 19].to_vec()];
+        others.extend([source, destination, ports, ports + 2].map(|at| changed(at, 99)));
+        if !is_v6 {
+            // Options, and fragments.
+            others.extend([changed(14, 0x46), changed(20, 0x20), changed(21, 1)]);
+        }
+        for other in others {
+            assert_eq!(bench.run("voxmesh_ingress", &other), (PASS, other));
+        }
+        assert_eq!(bench.table.read(bench.slot), Some(bench.flow.progress));
+        assert_eq!(bench.table.add(&bench.flow), None, "a stream has one flow");
+        bench.send_from_user_space();
+        bench.table.remove(bench.slot, &bench.flow.id);
+        assert_eq!(bench.run("voxmesh_ingress", &good), (PASS, good));
+    }
+}
+
+#[test]
+fn attached_programs_relay_until_their_process_ends_and_the_next_one_replaces_them() {
+    for _process in 0..2 {
+        let mut bench = Bench::new(false);
+        bench.relay = bench.relay.attach(&["lo".into()], &PopId::new("fra1").unwrap()).unwrap();
+        let [caller, near, far, callee] =
+            [(); 4].map(|()| UdpSocket::bind("127.0.80.1:0").unwrap());
+        for socket in [&near, &callee] {
+            socket.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+        }
+        let [source, local, destination] =
+            [&caller, &near, &callee].map(|it| it.local_addr().unwrap());
+        bench.flow.id = FlowId { source, local, destination, ..bench.flow.id };
+        // No pause, however slow the machine is.
+        bench.flow.progress.arrival = bench.clock.now() + Duration::from_secs(600);
+        bench.lease.renew(bench.flow.progress.arrival);
+        bench.table.add(&bench.flow).unwrap();
+        let next = bench.next_header();
+        let last = Header { sequence: 0, ssrc: bench.flow.id.ssrc_out, ..next };
+        far.send_to(&rtp(last, &[0x78; 40]), destination).unwrap();
+        caller.send_to(&rtp(next, &[0x78; 50]), local).unwrap();
+        for length in [52, 62] {
+            assert_eq!(
+                callee.recv_from(&mut [0; 99]).unwrap(),
+                (length, far.local_addr().unwrap())
+            );
+        }
+
+        // A process that is killed detaches nothing. Its descriptors close.
+        let KernelRelay { programs, _handlers: handlers, _lock, .. } = bench.relay;
+        std::mem::forget(programs);
+        drop(handlers);
+        std::thread::sleep(Duration::from_millis(200));
+        caller.send_to(&rtp(Header { sequence: 2, ..next }, &[0x78; 50]), local).unwrap();
+        assert_eq!(near.recv(&mut [0; 99]).unwrap(), 62);
+    }
+}
+
+#[test]
+fn the_load_of_soft_interrupts_is_known_by_core() {
+    let ticks = Ticks::parse("cpu0 0 0 0 70 0 0 30 0\ncpu7 5 0 0 0 0 0 95 0");
+    let monitor = Monitor::new(&ticks);
+    monitor.note_load(&Ticks::default(), &ticks);
+    assert!(!monitor.is_saturated(), "the load is not ours");
+    monitor.note_streams();
+    monitor.note_load(&Ticks::default(), &ticks);
+    assert_eq!([Some(0), Some(1), None].map(|core| monitor.softirq_percent(core)), [30, 0, 95]);
+    assert!(monitor.is_saturated());
+}

@@ -1,0 +1,238 @@
+//! A call through the kernel relay of a real POP, between two hosts behind veth pairs.
+
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use chaos::lab::process::Signal;
+use chaos::lab::{Mesh, Node, SIP_PORT, Topology, bin_dir};
+use tests::bench::sip::{Call, Carriers};
+use tests::host::{Host, shell};
+use tests::peers::eventually;
+use tests::scene::{FRA, SOON, Scene};
+
+use crate::machine::run_apart;
+
+/// Longer than a lease, and than the POP takes to notice a new route.
+const SETTLING: Duration = Duration::from_millis(400);
+
+struct Phone {
+    host: Host,
+    socket: UdpSocket,
+}
+
+struct Talk {
+    scene: Scene,
+    carriers: Carriers,
+    call: Call,
+    caller: Phone,
+    callee: Phone,
+    sequence: u16,
+}
+
+fn address(is_v6: bool, subnet: u8, end: u8) -> Result<IpAddr> {
+    Ok(if is_v6 { format!("2001:db8:{subnet}::{end}") } else { format!("198.18.{subnet}.{end}") }
+        .parse()?)
+}
+
+fn phone(device: &str, subnet: u8, is_v6: bool) -> Result<Phone> {
+    let host = Host::linked(device, subnet)?;
+    host.run(&format!("ip route add default via {}", address(is_v6, subnet, 1)?))?;
+    let socket = host.in_network(|| Ok(UdpSocket::bind((address(is_v6, subnet, 2)?, 4_000))?))?;
+    Ok(Phone { host, socket })
+}
+
+impl Talk {
+    /// The POP runs as the packages run it: without root, and with the two capabilities.
+    async fn start(
+        is_v6: bool,
+        is_shared: bool,
+        [host_setup, caller_setup]: [&str; 2],
+    ) -> Result<Self> {
+        let (caller, callee) = (phone("near", 1, is_v6)?, phone("far", 2, is_v6)?);
+        shell(host_setup)?;
+        caller.host.run(caller_setup)?;
+        let mut plan = Topology::three_regions(&bin_dir()?);
+        plan.control.truncate(1);
+        plan.pops.truncate(1);
+        plan.public = vec![address(is_v6, 1, 1)?];
+        plan.shared_media = is_shared;
+        let mut mesh = Mesh::prepare(&plan)?;
+        let recipe = mesh.recipe_mut(&Node::pop("fra1"))?;
+        let program =
+            std::mem::replace(&mut recipe.program, "setpriv".into()).display().to_string();
+        let rights = "+bpf,+net_admin,+dac_override";
+        let confine =
+            format!("--reuid=65534 --inh-caps={rights} --ambient-caps={rights} {program}");
+        recipe.args.splice(..0, confine.split(' ').map(str::to_owned));
+        let scene = Scene { mesh: mesh.bring_up().await?, revision: 0 };
+        let carrier = scene.carrier("fra1")?;
+        let trunk = format!("--host {carrier} --source {carrier} --pop fra1 --may-call any");
+        scene.mesh.meshctl_line(&format!("trunks put carrier-fra1 {trunk}")).await?;
+        scene.mesh.in_view(scene.route("4930", &["fra1"]).await?, SOON).await?;
+        let carriers =
+            Carriers::new((carrier, 6_070).into(), (carrier, SIP_PORT).into(), scene.sip("fra1")?)
+                .await?;
+        let call =
+            carriers.call(0, FRA, caller.socket.local_addr()?, callee.socket.local_addr()?).await?;
+        Ok(Self { scene, carriers, call, caller, callee, sequence: 65_000 })
+    }
+
+    /// The caller sends a packet. Returns what the callee gets within `timeout`, and its source.
+    fn send(
+        &mut self,
+        payload_type: u8,
+        timeout: Duration,
+    ) -> Result<Option<(Vec<u8>, SocketAddr)>> {
+        self.sequence = self.sequence.wrapping_add(1);
+        let timestamp = u32::from(self.sequence.wrapping_sub(65_000)) * 160;
+        let payload = [self.sequence as u8; 160];
+        let header =
+            [&[0x80, payload_type][..], &self.sequence.to_be_bytes(), &timestamp.to_be_bytes()];
+        self.caller
+            .socket
+            .send_to(&[&header.concat(), &b"ssrc"[..], &payload].concat(), self.call.media)?;
+        self.callee.socket.set_read_timeout(Some(timeout))?;
+        let mut buffer = [0; 2_048];
+        while let Ok((length, source)) = self.callee.socket.recv_from(&mut buffer) {
+            if buffer[12..length] == payload {
+                return Ok(Some((buffer[..12].to_vec(), source)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the share that the kernel has relayed of so many packets, which must all arrive in order.
+    async fn talk(&mut self, packets: u16) -> Result<f64> {
+        let before = self.relayed().await?;
+        let mut last: Option<u16> = None;
+        for _ in 0..packets {
+            let (header, _) = self.send(0, SOON)?.context("a packet was lost")?;
+            let sequence = u16::from_be_bytes([header[2], header[3]]);
+            ensure!(last.replace(sequence).is_none_or(|last| last.wrapping_add(1) == sequence));
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        Ok((self.relayed().await? - before) / f64::from(packets))
+    }
+
+    async fn relayed(&self) -> Result<f64> {
+        self.scene.metric(&Node::pop("fra1"), "pop_kernel_relay_packets_total").await
+    }
+
+    /// A busy machine may let the lease lapse, and the stream then stays in user space for 10 s.
+    async fn expect_kernel(&mut self) -> Result<()> {
+        eventually("the kernel relays", 4 * SOON, async || {
+            Ok((self.talk(200).await? > 0.9).then_some(()))
+        })
+        .await
+    }
+
+    /// Talks until the kernel has its longest way to the next sample.
+    async fn pass_sample(&mut self) -> Result<()> {
+        self.expect_kernel().await?;
+        self.talk(66 - self.sequence % 64).await.map(drop)
+    }
+
+    fn count_arriving(&mut self, packets: usize) -> Result<usize> {
+        let arrives = |_| Ok(usize::from(self.send(0, Duration::from_millis(5))?.is_some()));
+        (0..packets).map(arrives).sum()
+    }
+}
+
+#[test]
+fn a_call_is_relayed_in_the_kernel_and_follows_the_host() {
+    run_apart("kernel_relay::a_call_is_relayed_in_the_kernel_and_follows_the_host", async {
+        let mut talk = Talk::start(false, false, ["", ""]).await?;
+        talk.expect_kernel().await?;
+        let pop = Node::pop("fra1");
+        let worker = talk.scene.mesh.process(&pop).context("no POP")?.pid();
+        let parent = format!("$(awk '/^PPid/ {{ print $2 }}' /proc/{worker}/status)");
+        let sets = shell(&format!(
+            "grep -hE '^Cap(Inh|Prm|Eff|Amb)' /proc/{worker}/task/*/status /proc/{parent}/task/*/status"
+        ))?;
+        assert!(
+            sets.lines().all(|set| set.ends_with("0000000000000002")),
+            "only dac_override stays: {sets}"
+        );
+
+        for hook in ["input", "output"] {
+            talk.pass_sample().await?;
+            shell(&format!(
+                "nft 'add table inet t; add chain inet t c {{ type filter hook {hook} priority 0; }};
+                      add rule inet t c udp length 180 drop'"
+            ))?;
+            assert!(talk.count_arriving(64)? < 64, "{hook}");
+            assert_eq!(talk.count_arriving(10)?, 0, "{hook}");
+            shell("nft delete table inet t")?;
+        }
+
+        // The callee's host gets its packets by the caller's from now on.
+        talk.pass_sample().await?;
+        let pid = &talk.callee.host.entrance()[1];
+        talk.caller.host.run(&format!(
+            "ip link add other type veth peer name other netns {pid}; ip address add 198.18.3.1/24 dev other
+             ip link set other up; ip route add 198.18.2.2 via 198.18.3.2; sysctl -w net.ipv4.ip_forward=1"
+        ))?;
+        talk.callee.host.run(
+            "ip address add 198.18.3.2/24 dev other; ip link set other up
+             sysctl -w net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.other.rp_filter=0",
+        )?;
+        talk.pass_sample().await?;
+        shell("ip route add 198.18.2.2 via 198.18.1.2; ip link set far down")?;
+        tokio::time::sleep(SETTLING).await;
+        talk.expect_kernel().await?;
+
+        talk.pass_sample().await?;
+        talk.scene.mesh.signal(&pop, Signal::STOP)?;
+        tokio::time::sleep(SETTLING).await;
+        assert_eq!(talk.count_arriving(3)?, 0, "a POP that hangs forwards nothing");
+        talk.scene.mesh.signal(&pop, Signal::CONT)?;
+
+        talk.pass_sample().await?;
+        talk.scene.mesh.kill(&pop)?;
+        assert_eq!(talk.count_arriving(20)?, 0, "nor does one that was killed");
+        Ok(())
+    });
+}
+
+async fn expect_whole_call(is_v6: bool, is_shared: bool, setup: [&str; 2]) -> Result<SocketAddr> {
+    let mut talk = Talk::start(is_v6, is_shared, setup).await?;
+    talk.expect_kernel().await?;
+    talk.sequence = talk.sequence.wrapping_add(3);
+    talk.talk(100).await?;
+    let (_, source) = talk.send(0, SOON)?.context("a packet was lost")?;
+    talk.carriers.hang_up(&talk.call).await?;
+    let record = talk.scene.wait_for_cdrs("fra1", 1).await?.remove(0);
+    let packets = talk.sequence.wrapping_sub(65_003);
+    let figures = [("quality_in", "received"), ("quality_in", "lost"), ("quality_out", "sent")];
+    assert_eq!(
+        figures.map(|(leg, name)| record[leg][name].as_u64()),
+        [packets, 3, packets].map(|it| Some(it.into()))
+    );
+    shell("ip link delete near; ip link delete far; nft flush ruleset")?;
+    Ok(source)
+}
+
+#[test]
+fn long_checksums_and_records_are_right_with_either_family_nat_and_a_shared_port() {
+    run_apart(
+        "kernel_relay::long_checksums_and_records_are_right_with_either_family_nat_and_a_shared_port",
+        async {
+            // The callee verifies only a finished checksum. It arrives unfinished unless the caller has no offload.
+            let finish = "ethtool -K far tx off";
+            for setup in [["", ""], [finish, ""], [finish, "ethtool -K near tx off"]] {
+                for is_v6 in [false, true] {
+                    expect_whole_call(is_v6, is_v6, setup).await?;
+                }
+            }
+            let nat =
+                "nft 'add table ip t; add chain ip t c { type nat hook postrouting priority 100; };
+                        add rule ip t c udp dport 4000 oifname far snat to 198.18.2.1:40000'";
+            assert_eq!(
+                expect_whole_call(false, false, [nat, ""]).await?,
+                "198.18.2.1:40000".parse()?
+            );
+            Ok(())
+        },
+    );
+}
