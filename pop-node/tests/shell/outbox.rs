@@ -72,6 +72,8 @@ impl Site {
             .current_dir(self.mesh.path(""))
             .env_clear()
             .env("VOXMESH_LOG", "error,pop_shell::outbox=info");
+        // A slow machine would shed some of a burst of calls, and a shed call leaves no record.
+        command.env("VOXMESH_SHED", "off");
         command.env("SSL_CERT_FILE", "trusted.pem").env("AWS_ALLOW_HTTP", "true");
         command.env("AWS_ENDPOINT_URL", format!("http://{}:9000", self.ip));
         command.env("AWS_ACCESS_KEY_ID", "anna").env("AWS_SECRET_ACCESS_KEY", "secret");
