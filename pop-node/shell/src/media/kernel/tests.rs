@@ -278,7 +278,7 @@ fn attached_programs_relay_until_their_process_ends_and_the_next_one_replaces_th
         // No pause, however slow the machine is.
         bench.flow.progress.arrival = bench.clock.now() + Duration::from_secs(600);
         bench.lease.renew(bench.flow.progress.arrival);
-        bench.table.add(&bench.flow).unwrap();
+        let slot = bench.table.add(&bench.flow).unwrap();
         let next = bench.next_header();
         let last = Header { sequence: 0, ssrc: bench.flow.id.ssrc_out, ..next };
         far.send_to(&rtp(last, &[0x78; 40]), destination).unwrap();
@@ -294,9 +294,15 @@ fn attached_programs_relay_until_their_process_ends_and_the_next_one_replaces_th
         let KernelRelay { programs, _handlers: handlers, _lock, .. } = bench.relay;
         std::mem::forget(programs);
         drop(handlers);
-        std::thread::sleep(Duration::from_millis(200));
-        caller.send_to(&rtp(Header { sequence: 2, ..next }, &[0x78; 50]), local).unwrap();
-        assert_eq!(near.recv(&mut [0; 99]).unwrap(), 62);
+        // The kernel frees them in the background. Each attempt starts the flow again, so that no pause stops it.
+        near.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
+        let has_stopped = (0..200).any(|_| {
+            bench.table.restart(slot, &bench.flow);
+            far.send_to(&rtp(last, &[0x78; 40]), destination).unwrap();
+            caller.send_to(&rtp(next, &[0x78; 50]), local).unwrap();
+            near.recv(&mut [0; 99]).is_ok_and(|length| length == 62)
+        });
+        assert!(has_stopped, "the kernel still relays");
     }
 }
 
