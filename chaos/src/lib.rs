@@ -22,4 +22,5 @@ mod quality;
 pub mod rng;
 pub mod screen;
 pub mod speech;
+pub mod udp;
 pub mod wan;

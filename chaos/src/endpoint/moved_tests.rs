@@ -4,6 +4,7 @@ use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
 use super::*;
+use crate::udp::receive;
 
 /// A scripted SIP peer with a media socket.
 struct ManualPeer {
@@ -51,7 +52,7 @@ impl ManualPeer {
     fn receive_message(&self, begin: &str) -> String {
         let mut buffer = [0; 4_096];
         loop {
-            let (length, _) = self.sip.recv_from(&mut buffer).expect(begin);
+            let (length, _) = receive(&self.sip, &mut buffer).expect(begin);
             let text = String::from_utf8_lossy(&buffer[..length]).into_owned();
             if text.starts_with(begin) {
                 return text;
@@ -71,7 +72,7 @@ impl ManualPeer {
     }
 
     fn hears(&self) {
-        self.rtp.recv_from(&mut [0; 512]).expect("media");
+        receive(&self.rtp, &mut [0; 512]).expect("media");
     }
 
     /// Whether nothing is heard for a while.
@@ -80,9 +81,9 @@ impl ManualPeer {
         let mut buffer = [0; 512];
         let receive_message = Instant::now() + Duration::from_millis(300);
         // What was under way is not meant.
-        while self.rtp.recv_from(&mut buffer).is_ok() {}
+        while receive(&self.rtp, &mut buffer).is_ok() {}
         while Instant::now() < receive_message {
-            if self.rtp.recv_from(&mut buffer).is_ok() {
+            if receive(&self.rtp, &mut buffer).is_ok() {
                 return false;
             }
             std::thread::sleep(Duration::from_millis(5));

@@ -346,6 +346,7 @@ mod tests {
     use std::net::UdpSocket as StdSocket;
 
     use super::*;
+    use crate::udp::receive;
 
     fn socket(ip: &str) -> StdSocket {
         let socket = StdSocket::bind((ip, 0)).unwrap();
@@ -369,11 +370,11 @@ mod tests {
         let start = std::time::Instant::now();
         a.send_to(b"ping", front_port).unwrap();
         let mut buffer = [0; 16];
-        let (n, from) = b.recv_from(&mut buffer).unwrap();
+        let (n, from) = receive(&b, &mut buffer).unwrap();
         assert_eq!(&buffer[..n], b"ping");
         assert!(start.elapsed() >= Duration::from_millis(30));
         b.send_to(b"pong", from).unwrap();
-        let (n, from) = a.recv_from(&mut buffer).unwrap();
+        let (n, from) = receive(&a, &mut buffer).unwrap();
         assert_eq!((&buffer[..n], from), (&b"pong"[..], front_port));
         assert!(start.elapsed() >= Duration::from_millis(60));
         assert_eq!(wan.counters("a", "b").delivered, 1);
@@ -382,7 +383,7 @@ mod tests {
         wan.set_both("a", "b", Profile::cut());
         a.send_to(b"gone", front_port).unwrap();
         b.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
-        assert!(b.recv_from(&mut buffer).is_err());
+        assert!(receive(&b, &mut buffer).is_err());
         assert_eq!(wan.total().lost, 1);
     }
 
@@ -394,7 +395,7 @@ mod tests {
         let wan = Wan::start(&[front], Profile::default(), 1).unwrap();
         stranger.send_to(b"hello", listen).unwrap();
         a.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
-        assert!(a.recv_from(&mut [0; 16]).is_err());
+        assert!(receive(&a, &mut [0; 16]).is_err());
         assert_eq!(wan.refused(), 1);
     }
 
@@ -419,7 +420,7 @@ mod tests {
                 a.send_to(&[0; 1_200], listen).unwrap();
             }
             for _ in 0..50 {
-                assert_eq!(b.recv_from(&mut buffer).unwrap().0, 1_200);
+                assert_eq!(receive(&b, &mut buffer).unwrap().0, 1_200);
             }
         }
         let rate = 20_000.0 / start.elapsed().as_secs_f64();

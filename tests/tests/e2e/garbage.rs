@@ -52,8 +52,8 @@ fn ask(socket: &UdpSocket, message: &[u8]) -> Result<Option<u16>> {
     socket.send(message)?;
     let mut buffer = [0; 65_536];
     loop {
-        match socket.recv(&mut buffer) {
-            Ok(length) => {
+        match chaos::udp::receive(socket, &mut buffer) {
+            Ok((length, _)) => {
                 let text = String::from_utf8_lossy(&buffer[..length]).into_owned();
                 let status = text.split(' ').nth(1).and_then(|s| s.parse::<u16>().ok());
                 let status = status.with_context(|| format!("no status line: {text}"))?;

@@ -171,7 +171,7 @@ impl Party {
             let text = match &mut self.wire {
                 Wire::Page { socket, .. } => socket.read()?.to_text()?.to_owned(),
                 Wire::Carrier(socket) => {
-                    let length = socket.recv(&mut buffer)?;
+                    let (length, _) = chaos::udp::receive(socket, &mut buffer)?;
                     str::from_utf8(buffer.get(..length).unwrap_or_default())?.to_owned()
                 }
             };

@@ -106,7 +106,8 @@ impl Rtpengine {
         self.socket.send(format!("{cookie} d{body}e").as_bytes())?;
         let mut buffer = vec![0; 65_536];
         loop {
-            let length = self.socket.recv(&mut buffer).context("rtpengine does not answer")?;
+            let (length, _) = chaos::udp::receive(&self.socket, &mut buffer)
+                .context("rtpengine does not answer")?;
             let text = String::from_utf8_lossy(buffer.get(..length).unwrap_or_default());
             // The answer to an earlier attempt.
             let Some(answer) = text.strip_prefix(&format!("{cookie} ")) else { continue };

@@ -95,7 +95,7 @@ fn register(phone: &UdpSocket, pop: SocketAddr, password: &str, cseq: u32) -> Re
     let exchange = |bytes: &[u8]| {
         let mut buffer = vec![0; 4_096];
         phone.send_to(bytes, pop)?;
-        let length = phone.recv(&mut buffer)?;
+        let (length, _) = chaos::udp::receive(phone, &mut buffer)?;
         buffer.truncate(length);
         anyhow::Ok(parse(&buffer.into(), Transport::Udp).ok())
     };
