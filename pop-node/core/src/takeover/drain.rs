@@ -105,7 +105,10 @@ impl Takeover<'_> {
             self.guard.visits.update(|visits| visits + 1);
             self.may_leave(*name, false, now)
                 && !self.is_known_to_fail(*name)
-                && self.guard.taker(*name, false).is_some_and(|to| !is_spared(self.resources, &to))
+                && self
+                    .guard
+                    .taker(*name, false)
+                    .is_some_and(|to| !self.guard.is_spared(*name, &to, self.resources))
         };
         let visited = std::iter::from_fn(|| queue.pop_front()).take(VISITS_PER_ROUND);
         let pairs = visited.filter(is_free).take(room).flat_map(|name| [name, name.other()]);
@@ -242,6 +245,21 @@ impl super::TakeoverState {
         self.handing.iter().filter_map(theirs).collect()
     }
 
+    /// Returns whether a half stays here rather than move to this POP. A process that stops has no choice, a
+    /// drain waits for a POP that cannot keep up, and a sick POP moves calls only to where they are better off.
+    pub(super) fn is_spared(&self, name: Name, taker: &PopId, resources: &Resources) -> bool {
+        let Some(taker) = resources.view.pop(taker).filter(|_| !resources.is_closing()) else {
+            return false;
+        };
+        if !is_drained(resources) {
+            return taker.is_unfit() || !taker.is_in_service();
+        }
+        // Another drained POP would send a whole call back. Half a call can leave only by joining its other half.
+        let is_whole = self.own.contains_key(&name.other())
+            || self.own.get(&name).is_some_and(|own| own.chosen.alone);
+        taker.lags() || taker.draining && is_whole
+    }
+
     /// Halves are to move away: the process stops, or the control plane wants it.
     pub(super) fn is_draining(&self, resources: &Resources) -> bool {
         if let Some(stop) = self.stop {
@@ -262,13 +280,4 @@ fn is_drained(resources: &Resources) -> bool {
 fn is_leaving(resources: &Resources) -> bool {
     resources.sickness_detector.defences().hand_over
         && registration(resources).is_some_and(|pop| pop.is_leaving())
-}
-
-/// Returns whether halves stay here rather than move to this POP. A process that stops has no choice, a
-/// drain waits for a POP that cannot keep up, and a sick POP moves calls only to where they are better off.
-pub(super) fn is_spared(resources: &Resources, taker: &PopId) -> bool {
-    let Some(taker) = resources.view.pop(taker).filter(|_| !resources.is_closing()) else {
-        return false;
-    };
-    if is_drained(resources) { taker.lags() } else { taker.is_unfit() || !taker.is_in_service() }
 }

@@ -8,7 +8,7 @@ use proto::id::{PopId, TrunkId};
 use proto::profile::failover::follows_reinvite;
 use proto::time::Instant;
 
-use super::drain::{HandoverState, is_spared};
+use super::drain::HandoverState;
 use super::own::trunks;
 use crate::call::{Call, Calls, NO_MEDIA, Name, Phase};
 use crate::resources::{CallKey, Resources};
@@ -226,7 +226,9 @@ impl super::TakeoverState {
             (.., Some(HandoverState::Offered(_, pop))) => DrainBlocker::Pending(pop.clone()),
             _ => match &taker {
                 None => DrainBlocker::NoGuardian,
-                Some(pop) if is_spared(resources, pop) => DrainBlocker::Spared(pop.clone()),
+                Some(pop) if self.is_spared(name, pop, resources) => {
+                    DrainBlocker::Spared(pop.clone())
+                }
                 Some(_) => DrainBlocker::Queued,
             },
         })

@@ -133,6 +133,17 @@ fn a_local_call_is_drained_to_the_pop_that_is_accepted() {
 }
 
 #[test]
+fn a_call_does_not_move_back_and_forth_between_drained_pops() {
+    let mut world = World::new();
+    tell(&mut world, "alice calls +4930901820 pcmu\nbob answers pcmu\nalice acks\nwait 1s");
+    tell(&mut world, "drains iad1\ndrains sin1\ndrains fra1\nwait 2s");
+    assert!(!world.trace.contains("-> alice: INVITE"), "{}", world.trace);
+    assert!(matches!(guard(&world).obstacle, Some(DrainBlocker::Spared(_))));
+    tell(&mut world, "undrains iad1\nwait 2s");
+    assert!(world.trace.contains("iad1 -> alice: INVITE"), "{}", world.trace);
+}
+
+#[test]
 fn a_pop_that_stops_leaves_a_call_only_to_one_that_is_accepted() {
     for (pop, hangs_up) in [("fra1", true), ("iad1", false)] {
         let mut world = super::guarding::talking();
