@@ -104,7 +104,14 @@ pub(crate) fn plan(options: &PlanOptions, printer: &Printer) -> Result<()> {
         &costs,
     )?;
     let warning = find_bottleneck(&plan, recovery, host_cores);
-    let mut text = describe_plan(&plan, regions, recovery);
+    let mut text = format!(
+        "{calls} calls of {} s on hosts with up to {host_cores} cores. {:.0}% are transcoded, and {:.0}% cross POPs \
+         and count at both.\n\n",
+        hold.as_secs(),
+        transcoded * 100.0,
+        across_pops * 100.0,
+    );
+    text += &describe_plan(&plan, regions, recovery);
     text += &describe_hosts(&plan);
     text.extend(warning.iter().map(|warning| format!("Warning: {warning}\n")));
     printer.screen(&json!({ "plan": plan, "costs": costs, "warning": warning }), &text)?;
@@ -144,7 +151,7 @@ fn describe_hosts(plan: &Plan) -> String {
     let &Plan { pops, sites, hosts_per_site, pops_per_host, .. } = plan;
     let of_host = |per_pop: f64| (per_pop * f64::from(pops_per_host)).ceil();
     format!(
-        "\n{} hosts: {sites} sites of {} on {}. Each host has\n\n  \
+        "\n{} hosts: {sites} sites of {}, with {} at each site. Each host has\n\n  \
          POP processes       {pops_per_host} (meshctl up --members)\n  \
          cores               {}\n  \
          memory              {} GiB\n  \

@@ -18,7 +18,7 @@ use crate::docs::PopDoc;
 use crate::pop_state::PopState;
 use crate::refusal::Refusal;
 use crate::sites;
-use crate::table::{Printer, or_dash};
+use crate::table::{Printer, note, or_dash};
 use crate::values::{counted, duration_ms};
 
 /// The polling interval during a drain.
@@ -128,8 +128,8 @@ async fn steer_each(
     let mut revision = 0;
     for pop_id in pops.iter().cloned() {
         let mut options = options(write);
-        // A request id stands for one write.
-        if let Some(options) = options.as_mut().filter(|_| pops.len() > 1) {
+        // A request id stands for one write, and a dry run has none.
+        if let Some(options) = options.as_mut().filter(|_| pops.len() > 1 && !write.dry_run) {
             options.request_id += &format!("-{pop_id}");
         }
         let response = mesh.call(SteerPopRequest { options, pop_id }, &ask).await?;
@@ -143,7 +143,7 @@ pub(crate) async fn empty(name: &str, timeout_ms: u64, mesh: &Mesh) -> Result<()
     let write = Write { request_id: None, dry_run: false };
     let ask = async |channel, request| PopsClient::new(channel).drain(request).await;
     let revision = steer(name, &write, mesh, ask).await?;
-    wait(name, Some(timeout_ms), revision, mesh, Instant::now()).await.map(drop)
+    wait(name, name, Some(timeout_ms), revision, mesh, Instant::now()).await.map(drop)
 }
 
 /// Undoes [`empty`], and returns the revision.
@@ -196,15 +196,19 @@ pub(crate) async fn list_app_nodes(read: Read, mesh: &Mesh, printer: &Printer) -
     printer.list(&nodes, &["NODE", "REGION", "STATE", "CALLS", "EPOCH", "VIEW", "OVERLAY"], &rows)
 }
 
-fn row(pop: &PopDoc) -> Vec<String> {
-    let state = PopState {
+pub(crate) fn state(pop: &PopDoc) -> PopState<'_> {
+    PopState {
         is_fenced: pop.fenced,
         is_unreachable: !pop.alive,
         sickness: pop.sickness.as_ref().map(|sickness| sickness.words.as_str()),
         is_cordoned: pop.cordoned,
         is_draining: pop.draining,
         calls: pop.silent_ms.filter(|ms| *ms <= REPORT_AGE_MAX_MS).map(|_| pop.calls),
-    };
+    }
+}
+
+fn row(pop: &PopDoc) -> Vec<String> {
+    let state = state(pop);
     let state = match pop.silent_ms {
         Some(ms) if !pop.alive && !pop.fenced => format!("{state} (silent for {} s)", ms / 1_000),
         _ => state.to_string(),
@@ -230,6 +234,9 @@ async fn drain(drain: &Drain, mesh: &Mesh, printer: &Printer) -> Result<()> {
     if proto::site::is_named(&pops) {
         let mut members = sites::fetch_pops(mesh).await?;
         let ids = proto::site::expand(&pops, &members)?;
+        if !members.iter().any(|pop| !ids.contains(&pop.pop_id) && pop.is_in_service()) {
+            note(&format!("no POP outside {name} is in service, so its calls stay until they end"));
+        }
         members.retain(|pop| ids.contains(&pop.pop_id) && !pop.fenced);
         ensure!(!members.is_empty(), "all members of {name} are lost, and have no calls");
         // Otherwise the first member's calls would move to the next. A cordon would end a drain.
@@ -249,7 +256,7 @@ async fn drain(drain: &Drain, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let mut moved = 0;
     // A member that is empty may still get the other leg of a call from one that is not.
     for is_first_pass in [true, false].into_iter().take(pops.len()) {
-        let wait = |pop| wait(pop, drain.wait_at_most, revision, mesh, began);
+        let wait = |pop| wait(pop, name, drain.wait_at_most, revision, mesh, began);
         let peaks = try_join_all(pops.iter().map(String::as_str).map(wait)).await?;
         moved += if is_first_pass { peaks.into_iter().sum() } else { 0 };
     }
@@ -262,8 +269,10 @@ async fn drain(drain: &Drain, mesh: &Mesh, printer: &Printer) -> Result<()> {
 }
 
 /// Waits until the POP has seen the drain order and carries no call. Returns its peak call count.
+/// `target` is what the user has drained: the POP or its site.
 async fn wait(
     name: &str,
+    target: &str,
     timeout_ms: Option<u64>,
     revision: u64,
     mesh: &Mesh,
@@ -332,7 +341,7 @@ async fn wait(
             let why = obstacles(mesh, name).await;
             bail!(
                 "POP \"{name}\" still carries {}; it stays draining: run the same command \
-                 to keep waiting, or cancel with `meshctl pops uncordon {name}`{why}",
+                 to keep waiting, or cancel with `meshctl pops uncordon {target}`{why}",
                 counted(entry.calls, "call")
             );
         }

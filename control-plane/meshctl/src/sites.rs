@@ -38,10 +38,18 @@ struct Site {
 impl Site {
     fn row(&self) -> Vec<String> {
         let Self { id, region, serving, calls, members } = self;
-        let names = Vec::from_iter(members.iter().map(|pop| pop.id.as_str())).join(" ");
+        let name = |pop: &PopDoc| match is_serving(pop) {
+            true => pop.id.clone(),
+            false => format!("{} ({})", pop.id, pops::state(pop)),
+        };
+        let names = Vec::from_iter(members.iter().map(name)).join(" ");
         let serving = format!("{serving} of {}", members.len());
         vec![id.clone(), region.clone(), serving, calls.to_string(), names]
     }
+}
+
+fn is_serving(pop: &PopDoc) -> bool {
+    pop.alive && !pop.cordoned && pop.sickness.is_none()
 }
 
 fn group(pops: impl Iterator<Item = PopDoc>) -> Vec<Site> {
@@ -50,11 +58,10 @@ fn group(pops: impl Iterator<Item = PopDoc>) -> Vec<Site> {
         let id = pop.site.clone().unwrap_or_else(|| pop.id.clone());
         sites.entry((id, pop.region.clone(), pop.site.is_none())).or_default().push(pop);
     }
-    let is_serving = |pop: &&PopDoc| pop.alive && !pop.cordoned && pop.sickness.is_none();
     let site = |((id, region, _), members): (_, Vec<PopDoc>)| Site {
         id,
         region,
-        serving: members.iter().filter(is_serving).count(),
+        serving: members.iter().filter(|pop| is_serving(pop)).count(),
         calls: members.iter().filter(|pop| pop.alive).map(|pop| pop.calls).sum(),
         members,
     };

@@ -88,6 +88,10 @@ fn the_members_of_a_site_share_a_trunk_and_are_drained_as_one() {
             ("trunks set carrier-fra1 pops+=site:ams", "there is no site \"ams\""),
             ("trunks set carrier-fra1 pops+=site:fra max_calls=8", "stored"),
             ("trunks set carrier-fra1 pops+=site:fra", "is so already"),
+            ("pops drain site:fra --dry-run", "site:fra is draining"),
+            ("pops cordon fra2", "no new calls"),
+            ("sites list", "1 of 2 0 fra1 fra2 (cordoned)"),
+            ("pops uncordon site:fra", "takes calls again"),
             ("phones create desk --pop site:fra", "desk"),
             ("trunks get desk -o json", r#""pops": [ "fra1", "fra2" ]"#),
         ] {

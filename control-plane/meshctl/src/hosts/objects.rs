@@ -55,20 +55,20 @@ pub(crate) async fn extend_to_members(host: &Settings, script: &Script<'_>) -> R
             continue;
         }
         let new = members.iter().filter(|id| !pops.contains(id));
+        let names = Vec::from_iter(new.clone().map(String::as_str)).join(", ");
         let settings = Vec::from_iter(new.map(|id| format!("pops+={id}"))).join(" ");
         let command = format!("trunks set {name} {settings}");
         let condition = if script::text(trunk, "/transport") == "tls" {
-            "each member has a TLS listener and a certificate"
+            "It needs a TLS listener and a certificate at each member. Once they have both"
         } else if trunk["max_calls"].as_u64().is_some_and(|limit| limit > 0) {
-            "the carrier calls all members, because they divide its max_calls"
+            "Its members divide its max_calls. Once the carrier sends calls to all of them"
         } else {
             script.read(&command).await?;
             script.printer.hint(&format!("added the members of {} to the trunk {name}", host.id));
             continue;
         };
         crate::table::note(&format!(
-            "the trunk {name} stays with {}. Once {condition}, run `meshctl {command}`",
-            host.id
+            "the trunk {name} lacks {names}. {condition}, run `meshctl {command}`"
         ));
     }
     Ok(())

@@ -57,6 +57,9 @@ pub(crate) fn firewall(host: &Host) -> Vec<Rule> {
 }
 
 pub(crate) fn firewall_text(rules: &[Rule]) -> String {
+    if rules.is_empty() {
+        return String::new();
+    }
     let row =
         |rule: &Rule| [rule.protocol, &rule.ports, rule.from, rule.purpose].map(Into::into).into();
     let rows: Vec<Vec<String>> = rules.iter().map(row).collect();

@@ -74,7 +74,7 @@ fn crashed(name: &str, crashes: EventCount, facts: &Facts) -> Option<Finding> {
         return None;
     }
     let sentence = "The process crashed or was killed, and has restarted.";
-    let fix = "On its host, find the cause with journalctl -u pop-node, and with journalctl -k if \
+    let fix = "On its host, find the cause with journalctl -u 'pop-node*', and with journalctl -k if \
         memory ran out.";
     let period = span(facts.seconds.into());
     let finding = Finding::new("node_crashed", sentence, fix)
