@@ -59,6 +59,8 @@ reasons! {
     ProbeUnknown = "probe_unknown",
     /// The system did not take an RTP or RTCP packet.
     MediaSendFailed = "media_send_failed",
+    /// A packet from the ring buffer had a wrong UDP length or checksum.
+    MediaChecksum = "media_checksum",
     /// The kernel dropped packets of a media socket: the media thread was behind.
     MediaSocketFull = "media_socket_full",
     /// The kernel dropped packets of other POPs at a socket of the overlay: this process was behind.
@@ -92,8 +94,14 @@ reasons! {
 }
 
 /// The threads share these counters.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct Drops(Arc<[AtomicU64; Reason::ALL.len()]>);
+
+impl Default for Drops {
+    fn default() -> Self {
+        Self(Arc::new([const { AtomicU64::new(0) }; _]))
+    }
+}
 
 impl Drops {
     pub fn count(&self, reason: Reason) {

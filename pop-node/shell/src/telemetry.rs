@@ -233,6 +233,8 @@ table! {
     KERNEL_STREAMS = Gauge "pop_kernel_relay_streams" Count "RTP streams that the kernel may relay";
     KERNEL_PACKETS = Counter "pop_kernel_relay_packets_total" Count
         "RTP packets that the kernel relayed; they count as received and sent too";
+    KERNEL_RING_PACKETS = Counter "pop_kernel_relay_ring_packets_total" Count
+        "Packets for other POPs that were read from a ring buffer instead of a socket";
     KERNEL_STOPS = Counter "pop_kernel_relay_stops_total" Count
         "Times that the kernel passed a packet of its streams to user space {cause}";
     KERNEL_SUSPENSIONS = Counter "pop_kernel_relay_suspensions_total" Count

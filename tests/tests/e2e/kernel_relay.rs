@@ -1,4 +1,4 @@
-//! A call through the kernel relay of a real POP, between two hosts behind veth pairs.
+//! A call through the kernel relay of real POPs, between two hosts behind veth pairs.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use chaos::lab::{Mesh, Node, SIP_PORT, Topology, bin_dir};
 use tests::bench::sip::{Call, Carriers};
 use tests::host::{Host, shell};
 use tests::peers::eventually;
-use tests::scene::{FRA, SOON, Scene};
+use tests::scene::{FRA, IAD, SOON, Scene};
 
 use crate::machine::run_apart;
 
@@ -21,7 +21,16 @@ struct Phone {
     socket: UdpSocket,
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Layout {
+    OnePop,
+    SharedPort,
+    /// The caller's packets reach the first POP through its ring buffer.
+    TwoPops,
+}
+
 struct Talk {
+    layout: Layout,
     scene: Scene,
     carriers: Carriers,
     call: Call,
@@ -46,7 +55,7 @@ impl Talk {
     /// The POP runs as the packages run it: without root, and with the two capabilities.
     async fn start(
         is_v6: bool,
-        is_shared: bool,
+        layout: Layout,
         [host_setup, caller_setup]: [&str; 2],
     ) -> Result<Self> {
         let (caller, callee) = (phone("near", 1, is_v6)?, phone("far", 2, is_v6)?);
@@ -54,9 +63,13 @@ impl Talk {
         caller.host.run(caller_setup)?;
         let mut plan = Topology::three_regions(&bin_dir()?);
         plan.control.truncate(1);
-        plan.pops.truncate(1);
-        plan.public = vec![address(is_v6, 1, 1)?];
-        plan.shared_media = is_shared;
+        let (pops, far, number) = match layout {
+            Layout::TwoPops => (&["fra1", "iad1"][..], "iad1", IAD),
+            _ => (&["fra1"][..], "fra1", FRA),
+        };
+        plan.pops.truncate(pops.len());
+        plan.public = vec![address(is_v6, 1, 1)?, address(is_v6, 2, 1)?];
+        plan.shared_media = layout == Layout::SharedPort;
         let mut mesh = Mesh::prepare(&plan)?;
         let recipe = mesh.recipe_mut(&Node::pop("fra1"))?;
         let program =
@@ -66,24 +79,24 @@ impl Talk {
             format!("--reuid=65534 --inh-caps={rights} --ambient-caps={rights} {program}");
         recipe.args.splice(..0, confine.split(' ').map(str::to_owned));
         let scene = Scene { mesh: mesh.bring_up().await?, revision: 0 };
-        let carrier = scene.carrier("fra1")?;
-        let trunk = format!("--host {carrier} --source {carrier} --pop fra1 --may-call any");
-        scene.mesh.meshctl_line(&format!("trunks put carrier-fra1 {trunk}")).await?;
-        scene.mesh.in_view(scene.route("4930", &["fra1"]).await?, SOON).await?;
+        for pop in pops {
+            let carrier = scene.carrier(pop)?;
+            let trunk = format!("--host {carrier} --source {carrier} --pop {pop} --may-call any");
+            scene.mesh.meshctl_line(&format!("trunks put carrier-{pop} {trunk}")).await?;
+        }
+        scene.mesh.in_view(scene.route(&number[1..5], &[far]).await?, SOON).await?;
+        let (here, there) = (scene.carrier("fra1")?, scene.carrier(far)?);
         let carriers =
-            Carriers::new((carrier, 6_070).into(), (carrier, SIP_PORT).into(), scene.sip("fra1")?)
+            Carriers::new((here, 6_070).into(), (there, SIP_PORT).into(), scene.sip("fra1")?)
                 .await?;
-        let call =
-            carriers.call(0, FRA, caller.socket.local_addr()?, callee.socket.local_addr()?).await?;
-        Ok(Self { scene, carriers, call, caller, callee, sequence: 65_000 })
+        let call = carriers
+            .call(0, number, caller.socket.local_addr()?, callee.socket.local_addr()?)
+            .await?;
+        Ok(Self { layout, scene, carriers, call, caller, callee, sequence: 65_000 })
     }
 
-    /// The caller sends a packet. Returns what the callee gets within `timeout`, and its source.
-    fn send(
-        &mut self,
-        payload_type: u8,
-        timeout: Duration,
-    ) -> Result<Option<(Vec<u8>, SocketAddr)>> {
+    /// The caller sends a packet, whose payload is returned.
+    fn send_next(&mut self, payload_type: u8) -> Result<[u8; 160]> {
         self.sequence = self.sequence.wrapping_add(1);
         let timestamp = u32::from(self.sequence.wrapping_sub(65_000)) * 160;
         let payload = [self.sequence as u8; 160];
@@ -92,9 +105,19 @@ impl Talk {
         self.caller
             .socket
             .send_to(&[&header.concat(), &b"ssrc"[..], &payload].concat(), self.call.media)?;
+        Ok(payload)
+    }
+
+    /// The caller sends a packet. Returns what the callee gets within `timeout`, and its source.
+    fn send(
+        &mut self,
+        payload_type: u8,
+        timeout: Duration,
+    ) -> Result<Option<(Vec<u8>, SocketAddr)>> {
+        let payload = self.send_next(payload_type)?;
         self.callee.socket.set_read_timeout(Some(timeout))?;
         let mut buffer = [0; 2_048];
-        while let Ok((length, source)) = self.callee.socket.recv_from(&mut buffer) {
+        while let Ok((length, source)) = chaos::udp::receive(&self.callee.socket, &mut buffer) {
             if buffer[12..length] == payload {
                 return Ok(Some((buffer[..12].to_vec(), source)));
             }
@@ -116,7 +139,8 @@ impl Talk {
     }
 
     async fn relayed(&self) -> Result<f64> {
-        self.scene.metric(&Node::pop("fra1"), "pop_kernel_relay_packets_total").await
+        let kind = if self.layout == Layout::TwoPops { "ring_packets" } else { "packets" };
+        self.scene.metric(&Node::pop("fra1"), &format!("pop_kernel_relay_{kind}_total")).await
     }
 
     /// A busy machine may let the lease lapse, and the stream then stays in user space for 10 s.
@@ -130,7 +154,23 @@ impl Talk {
     /// Talks until the kernel has its longest way to the next sample.
     async fn pass_sample(&mut self) -> Result<()> {
         self.expect_kernel().await?;
-        self.talk(66 - self.sequence % 64).await.map(drop)
+        if self.layout != Layout::TwoPops {
+            return self.talk(66 - self.sequence % 64).await.map(drop);
+        }
+        // The ring buffer counts packets, whatever their numbers.
+        while self.talk(1).await? > 0.0 {}
+        Ok(())
+    }
+
+    async fn expect_firewall(&mut self, hook: &str) -> Result<()> {
+        self.pass_sample().await?;
+        shell(&format!(
+            "nft 'add table inet t; add chain inet t c {{ type filter hook {hook} priority 0; }};
+                  add rule inet t c udp length 180 drop'"
+        ))?;
+        assert!(self.count_arriving(64)? < 64, "{hook}");
+        assert_eq!(self.count_arriving(10)?, 0, "{hook}");
+        shell("nft delete table inet t").map(drop)
     }
 
     fn count_arriving(&mut self, packets: usize) -> Result<usize> {
@@ -142,7 +182,7 @@ impl Talk {
 #[test]
 fn a_call_is_relayed_in_the_kernel_and_follows_the_host() {
     run_apart("kernel_relay::a_call_is_relayed_in_the_kernel_and_follows_the_host", async {
-        let mut talk = Talk::start(false, false, ["", ""]).await?;
+        let mut talk = Talk::start(false, Layout::OnePop, ["", ""]).await?;
         talk.expect_kernel().await?;
         let pop = Node::pop("fra1");
         let worker = talk.scene.mesh.process(&pop).context("no POP")?.pid();
@@ -155,16 +195,8 @@ fn a_call_is_relayed_in_the_kernel_and_follows_the_host() {
             "only dac_override stays: {sets}"
         );
 
-        for hook in ["input", "output"] {
-            talk.pass_sample().await?;
-            shell(&format!(
-                "nft 'add table inet t; add chain inet t c {{ type filter hook {hook} priority 0; }};
-                      add rule inet t c udp length 180 drop'"
-            ))?;
-            assert!(talk.count_arriving(64)? < 64, "{hook}");
-            assert_eq!(talk.count_arriving(10)?, 0, "{hook}");
-            shell("nft delete table inet t")?;
-        }
+        talk.expect_firewall("input").await?;
+        talk.expect_firewall("output").await?;
 
         // The callee's host gets its packets by the caller's from now on.
         talk.pass_sample().await?;
@@ -195,8 +227,44 @@ fn a_call_is_relayed_in_the_kernel_and_follows_the_host() {
     });
 }
 
-async fn expect_whole_call(is_v6: bool, is_shared: bool, setup: [&str; 2]) -> Result<SocketAddr> {
-    let mut talk = Talk::start(is_v6, is_shared, setup).await?;
+#[test]
+fn packets_for_another_pop_bypass_the_socket_but_not_the_firewall() {
+    run_apart(
+        "kernel_relay::packets_for_another_pop_bypass_the_socket_but_not_the_firewall",
+        async {
+            let mut talk = Talk::start(false, Layout::TwoPops, ["", ""]).await?;
+            talk.expect_firewall("input").await?;
+            talk.expect_kernel().await?;
+
+            // Bursts end in the socket or begin there, and keep their order.
+            let pop = Node::pop("fra1");
+            let before = talk.scene.metric(&pop, "pop_rtp_received_packets_total").await?;
+            let mut buffer = [0; 2_048];
+            for _ in 0..10 {
+                let sent = (0..30).map(|_| talk.send_next(0)).collect::<Result<Vec<_>>>()?;
+                for payload in sent {
+                    let (length, _) = chaos::udp::receive(&talk.callee.socket, &mut buffer)?;
+                    assert_eq!(buffer[12..length], payload);
+                }
+            }
+            let after = talk.scene.metric(&pop, "pop_rtp_received_packets_total").await?;
+            assert_eq!(after - before, 300.0, "none has come both ways");
+
+            // The caller's NAT has given it another port.
+            let address = SocketAddr::new(talk.caller.socket.local_addr()?.ip(), 4_002);
+            let moved = talk.caller.host.in_network(|| Ok(UdpSocket::bind(address)?))?;
+            let _old = std::mem::replace(&mut talk.caller.socket, moved);
+            eventually("the POP takes the new source", SOON, async || {
+                talk.send(0, Duration::from_millis(50))
+            })
+            .await?;
+            talk.expect_kernel().await
+        },
+    );
+}
+
+async fn expect_whole_call(is_v6: bool, layout: Layout, setup: [&str; 2]) -> Result<SocketAddr> {
+    let mut talk = Talk::start(is_v6, layout, setup).await?;
     talk.expect_kernel().await?;
     talk.sequence = talk.sequence.wrapping_add(3);
     talk.talk(100).await?;
@@ -222,14 +290,16 @@ fn long_checksums_and_records_are_right_with_either_family_nat_and_a_shared_port
             let finish = "ethtool -K far tx off";
             for setup in [["", ""], [finish, ""], [finish, "ethtool -K near tx off"]] {
                 for is_v6 in [false, true] {
-                    expect_whole_call(is_v6, is_v6, setup).await?;
+                    let one_pop = if is_v6 { Layout::SharedPort } else { Layout::OnePop };
+                    expect_whole_call(is_v6, one_pop, setup).await?;
+                    expect_whole_call(is_v6, Layout::TwoPops, setup).await?;
                 }
             }
             let nat =
                 "nft 'add table ip t; add chain ip t c { type nat hook postrouting priority 100; };
                         add rule ip t c udp dport 4000 oifname far snat to 198.18.2.1:40000'";
             assert_eq!(
-                expect_whole_call(false, false, [nat, ""]).await?,
+                expect_whole_call(false, Layout::OnePop, [nat, ""]).await?,
                 "198.18.2.1:40000".parse()?
             );
             Ok(())

@@ -457,6 +457,11 @@ impl Media {
         self.legs.len()
     }
 
+    /// Returns the address that a leg's RTP is accepted from.
+    pub fn peer_address(&self, leg: LegId) -> Option<SocketAddr> {
+        self.legs.get(&leg)?.latch.current()
+    }
+
     /// Returns the quality of a leg so far.
     pub fn quality(&self, leg: LegId) -> Option<QualityReport> {
         let report = self.legs.get(&leg).map(|leg| leg.quality());

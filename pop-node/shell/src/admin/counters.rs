@@ -80,6 +80,7 @@ pub(super) fn set_media(media: &media::Status) {
     t::RTP_SENT.total(counters.rtp_sent);
     t::KERNEL_STREAMS.set(float(media.kernel_streams as u64));
     t::KERNEL_PACKETS.total(counters.kernel_relayed);
+    t::KERNEL_RING_PACKETS.total(media.ring_packets);
     t::KERNEL_SUSPENSIONS.total(counters.kernel_suspensions);
     t::KERNEL_SOFTIRQ.set(f64::from(media.softirq_percent) / 100.0);
     for cause in pop_media::media::offload::StopCause::ALL {

@@ -373,7 +373,8 @@ fn start_one(
     });
     let shared = shared.transpose()?;
     let kernel = thread_settings.kernel.as_ref().ok().map(|relay| relay.open_thread(number, clock));
-    let kernel = kernel.transpose()?;
+    let kernel = kernel.transpose().map_err(io::Error::other)?;
+    kernel.iter().try_for_each(|maps| poll.add_ring(&maps.ring))?;
     let dscp = thread_settings.dscp;
     let wake = Arc::new(Wake {
         waker,

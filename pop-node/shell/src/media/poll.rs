@@ -19,6 +19,8 @@ const EVENTS_MAX: usize = 1_024;
 const WAKE: u64 = u64::MAX;
 /// The token of the epoll of paced sockets. Those of the shared ports lie above it, and those of legs below.
 const PACED: u64 = WAKE - 16;
+/// The token of the ring buffer, among the paced sockets.
+const RING: u64 = WAKE;
 /// The token of the first overlay socket.
 const OVERLAY: u64 = PACED - 256;
 
@@ -84,6 +86,11 @@ impl Poll {
         Ok(epoll::add(&self.epoll, socket, EventData::new_u64(token), EventFlags::IN)?)
     }
 
+    /// Lets the ring buffer end a wait as a paced socket does. [`Self::list_paced`] leaves it out.
+    pub(super) fn add_ring(&self, ring: impl AsFd) -> io::Result<()> {
+        Ok(epoll::add(&self.paced, ring, EventData::new_u64(RING), EventFlags::IN)?)
+    }
+
     /// Reports each arrival once, and to only one of the threads.
     pub(super) fn add_overlay(&self, socket: impl AsFd, upstream: u8) -> io::Result<()> {
         let flags = EventFlags::IN | EventFlags::ET | EventFlags::EXCLUSIVE;
@@ -127,7 +134,7 @@ impl Poll {
         events.0.clear();
         // After an error the sockets are reported again.
         let _ = epoll::wait(&self.paced, spare_capacity(&mut events.0), Some(&Timespec::default()));
-        tokens.extend(events.0.iter().map(|event| event.data.u64()));
+        tokens.extend(events.0.iter().map(|event| event.data.u64()).filter(|token| *token != RING));
     }
 
     /// Waits at most `timeout` (for ever without one), and adds what has something to read to `ready`.

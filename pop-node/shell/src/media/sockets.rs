@@ -44,6 +44,7 @@ pub(super) fn bind(local: SocketAddr, dscp: u8) -> io::Result<(UdpSocket, UdpSoc
 }
 
 struct Pair {
+    local: SocketAddr,
     rtp: UdpSocket,
     rtcp: UdpSocket,
     is_paced: bool,
@@ -66,7 +67,7 @@ impl Sockets {
         let (rtp, rtcp) = bind(local, dscp)?;
         poll.add(&rtp, token(leg, Port::Rtp))?;
         poll.add(&rtcp, token(leg, Port::Rtcp))?;
-        let before = self.0.insert(leg, Pair { rtp, rtcp, is_paced: false });
+        let before = self.0.insert(leg, Pair { local, rtp, rtcp, is_paced: false });
         self.set_paced(leg, before.is_some_and(|pair| pair.is_paced), poll);
         Ok(())
     }
@@ -78,6 +79,11 @@ impl Sockets {
         {
             pair.is_paced = is_paced;
         }
+    }
+
+    /// Returns the address of a leg's RTP socket, and whether it is read by the clock.
+    pub(super) fn describe(&self, leg: LegId) -> Option<(SocketAddr, bool)> {
+        self.0.get(&leg).map(|pair| (pair.local, pair.is_paced))
     }
 
     /// Closing takes them out of epoll, too.

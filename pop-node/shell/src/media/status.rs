@@ -22,6 +22,8 @@ pub struct Status {
     /// The load of the busiest thread in the last second, or of the core that relays most in the kernel.
     pub busy_percent: u32,
     pub kernel_streams: usize,
+    /// Packets of legs that came through a ring buffer.
+    pub ring_packets: u64,
     /// Of the busiest core; 0 without the kernel relay.
     pub softirq_percent: u32,
 }
@@ -38,6 +40,7 @@ impl Status {
         }
         self.legs += other.legs;
         self.kernel_streams += other.kernel_streams;
+        self.ring_packets += other.ring_packets;
         self.busy_percent = self.busy_percent.max(other.busy_percent);
         let lowest = self.opus_complexity.into_iter().chain(other.opus_complexity).min();
         self.opus_complexity = lowest;

@@ -21,7 +21,7 @@ use proto::time::{Instant, earlier};
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
-use super::kernel::{Lease, Table};
+use super::kernel::{Lease, RECORDS_MAX, Record, Ring, ThreadMaps};
 use super::links::Links;
 use super::load::Load;
 use super::overlay::OverlayWatch;
@@ -60,7 +60,7 @@ pub(super) struct Output {
 pub(super) struct Network {
     pub(super) poll: Poll,
     pub(super) shared: Option<Shared>,
-    pub(super) kernel: Option<(Table, Lease)>,
+    pub(super) kernel: Option<ThreadMaps>,
     pub(super) dscp: u8,
 }
 
@@ -73,6 +73,7 @@ pub(super) struct Thread {
     now: Instant,
     media: Media,
     lease: Option<Lease>,
+    ring: Option<Ring>,
     sockets: Sockets,
     /// Shared sockets, used instead of per-leg sockets.
     shared: Option<(Shared, Batch)>,
@@ -108,14 +109,17 @@ impl Thread {
         let seed = config.seed;
         let media = Media::new(config, clock.now());
         let media = if shared.is_some() { media.with_shared_port() } else { media };
-        let (media, lease) = match kernel {
-            Some((table, lease)) => (media.with_offload(Box::new(table)), Some(lease)),
-            None => (media, None),
+        let (media, lease, ring) = match kernel {
+            Some(ThreadMaps { table, lease, ring }) => {
+                (media.with_offload(Box::new(table)), Some(lease), Some(ring))
+            }
+            None => (media, None, None),
         };
         Self {
             poll,
             media,
             lease,
+            ring,
             shared: shared.map(|shared| (shared, Batch::new())),
             dscp,
             made: Vec::new(),
@@ -277,11 +281,22 @@ impl Thread {
             threads,
             busy_percent: self.load.percent,
             kernel_streams: self.media.offloaded_streams(),
+            ring_packets: self.ring.as_ref().map_or(0, Ring::packets),
             ..status
         }
     }
 
     fn command(&mut self, command: &MediaCommand, now: Instant) {
+        match *command {
+            MediaCommand::OpenLeg { leg, .. } | MediaCommand::CloseLeg { leg } => {
+                self.leave_ring(leg)
+            }
+            MediaCommand::Connect { leg, to: MediaPeer::Leg(other) } => {
+                self.leave_ring(leg);
+                self.leave_ring(other);
+            }
+            _ => {}
+        }
         if let MediaCommand::OpenLeg { leg, local } = command
             && self.shared.is_none()
             && let Err(error) = self.sockets.open(*leg, *local, self.dscp, &self.poll)
@@ -313,6 +328,13 @@ impl Thread {
         }
     }
 
+    fn leave_ring(&mut self, leg: LegId) {
+        if let Some((local, true)) = self.sockets.describe(leg) {
+            self.read_ring();
+            self.ring.iter_mut().for_each(|ring| ring.revoke(local));
+        }
+    }
+
     // Part 2 reads packets of legs.
 
     fn read_sockets(&mut self) {
@@ -331,7 +353,8 @@ impl Thread {
         self.media.hold_bursts();
         let is_emptied = (0..PACED_READS_MAX).any(|_| {
             self.poll.list_paced(&mut self.events, &mut self.ready.tokens);
-            let is_empty = self.ready.tokens.is_empty();
+            // What the listed sockets hold came after what is in the ring buffer by now.
+            let is_empty = self.read_ring() && self.ready.tokens.is_empty();
             self.read_sockets();
             is_empty
         });
@@ -342,6 +365,18 @@ impl Thread {
         // They leave before the packets for legs, which take longer.
         self.transmit();
         self.more |= self.quic.run();
+    }
+
+    /// Returns whether the ring buffer is empty.
+    fn read_ring(&mut self) -> bool {
+        (0..=RECORDS_MAX).any(|_| {
+            let (buffer, drops) = (self.buffer.as_mut_slice(), &self.output.drops);
+            let record = self.ring.as_mut().and_then(|ring| ring.receive(buffer, drops));
+            if let Some(Record::Packet { leg, source, length }) = record {
+                self.packet(leg, Port::Rtp, length, source, self.now);
+            }
+            record.is_none()
+        })
     }
 
     /// Reads one packet; what more there is, epoll reports again.
@@ -355,8 +390,15 @@ impl Thread {
         // If an order of this turn has closed it meanwhile, there is nothing to read.
         let Some(socket) = self.sockets.get(leg, port) else { return };
         // An error is "empty after all", or an ICMP error, which is taken off the socket by this.
-        if let Ok((length, source)) = socket.recv_from(self.buffer.as_mut_slice()) {
-            self.packet(leg, port, length, source, now);
+        let Ok((length, source)) = socket.recv_from(self.buffer.as_mut_slice()) else { return };
+        self.packet(leg, port, length, source, now);
+        if let Some(ring) = self.ring.as_mut().filter(|_| port == Port::Rtp)
+            && let Some((local, true)) = self.sockets.describe(leg)
+            && self.media.peer_address(leg) == Some(source)
+            && ring.is_renewable(local, now)
+            && self.sockets.get(leg, port).is_some_and(|socket| socket.peek(&mut []).is_err())
+        {
+            ring.grant(leg, local, source, now);
         }
     }
 

@@ -6,22 +6,25 @@
 
 mod attach;
 pub mod capabilities;
+mod datagram;
 mod monitor;
+mod ring;
 mod table;
 #[cfg(test)]
 mod tests;
 
+use std::fmt;
 use std::os::unix::net::UnixDatagram;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::{fmt, io};
 
 use anyhow::{Context as _, Result};
-use aya::maps::{MapData, ProgramArray};
+use aya::maps::{Map, MapData, ProgramArray};
 use aya::programs::SchedClassifier;
 use aya::util::KernelVersion;
 use aya::{Ebpf, EbpfLoader};
 pub use monitor::Monitor;
 use proto::id::PopId;
+pub(super) use ring::{RECORDS_MAX, Record, Ring};
 pub(super) use table::{Lease, Table};
 
 use crate::clock::Clock;
@@ -32,7 +35,7 @@ const OBJECT: &[u8] = aya::include_bytes_aligned!("relay.bpf.o");
 /// In the order of the indexes that the attached programs use.
 const HANDLERS: [&str; 4] =
     ["voxmesh_relay4", "voxmesh_relay6", "voxmesh_learn4", "voxmesh_learn6"];
-/// The streams of further calls stay in user space. A stream takes about 0.4 KiB of the kernel's memory.
+/// The streams of further calls stay in user space. A stream takes about 0.5 KiB of the kernel's memory.
 const STREAMS_MAX: u32 = 1 << 18;
 
 /// Why a POP relays only in user space, with the fix.
@@ -55,12 +58,21 @@ pub enum Unavailable {
 /// The loaded programs. They stop when this and all its tables are dropped.
 pub struct KernelRelay {
     programs: Mutex<Ebpf>,
+    /// The ring buffer of each media thread.
+    rings: Vec<Map>,
     /// The kernel empties it when it is closed.
     _handlers: ProgramArray<MapData>,
     _lock: Option<UnixDatagram>,
     streams_per_thread: u32,
     devices: Vec<String>,
     monitor: Arc<Monitor>,
+}
+
+/// A media thread's part of the maps.
+pub(super) struct ThreadMaps {
+    pub(super) table: Table,
+    pub(super) lease: Lease,
+    pub(super) ring: Ring,
 }
 
 impl fmt::Debug for KernelRelay {
@@ -91,23 +103,36 @@ impl KernelRelay {
     pub fn load(streams_per_thread: u32, threads: u32) -> Result<Self> {
         capabilities::raise().context("raising capabilities")?;
         let streams = streams_per_thread * threads;
-        let mut programs = EbpfLoader::new()
-            .btf(None)
+        // Making a loader parses the kernel's type information, which takes long.
+        let mut loader = EbpfLoader::new();
+        loader.btf(None).map_max_entries("ring", ring::RING_BYTES);
+        let mut writers =
+            (0..threads).map(|_| loader.load(OBJECT)).collect::<Result<Vec<_>, _>>()?;
+        let mut programs = loader
+            .map_max_entries("ring", 1)
             .map_max_entries("slots", 2 * streams)
             .map_max_entries("flows", streams)
             .map_max_entries("next_hops", streams)
             .map_max_entries("leases", threads)
+            .map_max_entries("grants", streams)
+            .map_max_entries("handlers", HANDLERS.len() as u32 + threads)
             .load(OBJECT)?;
         let mut handlers =
             ProgramArray::try_from(programs.take_map("handlers").context("no map")?)?;
         for (index, name) in (0..).zip(HANDLERS) {
             handlers.set(index, load_program(&mut programs, name)?.fd()?, 0)?;
         }
+        let mut rings = Vec::new();
+        for (index, writer) in (HANDLERS.len() as u32..).zip(&mut writers) {
+            handlers.set(index, load_program(writer, "voxmesh_enqueue")?.fd()?, 0)?;
+            rings.push(writer.take_map("ring").context("no map")?);
+        }
         for (name, _) in attach::HOOKS {
             load_program(&mut programs, name)?;
         }
         Ok(Self {
             programs: Mutex::new(programs),
+            rings,
             _handlers: handlers,
             _lock: None,
             streams_per_thread,
@@ -135,14 +160,16 @@ impl KernelRelay {
         &self.monitor
     }
 
-    /// Returns the flows and the lease of a media thread.
-    pub(super) fn open_thread(&self, thread: u8, clock: Clock) -> io::Result<(Table, Lease)> {
+    pub(super) fn open_thread(&self, thread: u8, clock: Clock) -> Result<ThreadMaps> {
         let programs = self.programs.lock().unwrap_or_else(PoisonError::into_inner);
+        let ring = self.rings.get(usize::from(thread)).context("no ring buffer for the thread")?;
         let thread = u32::from(thread);
         let first = thread * self.streams_per_thread;
-        let table = Table::open(&programs, thread, first..first + self.streams_per_thread);
-        let lease = Lease::open(&programs, thread, clock, self.monitor.clone());
-        table.and_then(|table| Ok((table, lease?))).map_err(io::Error::other)
+        Ok(ThreadMaps {
+            table: Table::open(&programs, thread, first..first + self.streams_per_thread)?,
+            lease: Lease::open(&programs, thread, clock, self.monitor.clone())?,
+            ring: Ring::open(&programs, ring, thread)?,
+        })
     }
 }
 

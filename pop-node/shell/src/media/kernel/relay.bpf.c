@@ -1,5 +1,6 @@
 // The kernel relay: tc programs that forward the next packet of an RTP stream, and pass all else to the stack.
 // `Flow::relay` in pop-media specifies them, and table.rs writes the same structures.
+// They also put packets for other POPs into the ring buffer of a media thread, which ring.rs reads.
 //
 // `tests/run bpf` builds relay.bpf.o, which is committed so that users need no clang.
 //
@@ -30,7 +31,10 @@ static long (*l4_csum_replace)(struct skb *, u32 offset, u64 from, u64 to, u64 f
 static long (*tail_call)(struct skb *, void *map, u32 index) = (void *)12;
 static long (*redirect)(u32 ifindex, u64 flags) = (void *)23;
 static long (*load_bytes)(struct skb *, u32 offset, void *to, u32 len) = (void *)26;
-enum { MAP_HASH = 1, MAP_ARRAY = 2, MAP_PROG_ARRAY = 3 };
+static void *(*ringbuf_reserve)(void *map, u64 size, u64 flags) = (void *)131;
+static void (*ringbuf_submit)(void *record, u64 flags) = (void *)132;
+static void (*ringbuf_discard)(void *record, u64 flags) = (void *)133;
+enum { MAP_HASH = 1, MAP_ARRAY = 2, MAP_PROG_ARRAY = 3, MAP_RINGBUF = 27 };
 enum { F_PSEUDO_HDR = 16, F_MARK_MANGLED_0 = 32 };
 // TC_ACT_UNSPEC runs the next program. TC_ACT_OK would hide the packet from those of other software.
 enum { PASS = -1, DROP = 2 };
@@ -41,6 +45,10 @@ enum { ETHERNET_BYTES = 14, UDP_BYTES = 8, RTP_BYTES = 12 };
 enum { RELAYED = 0x564d };
 enum { SAMPLE_INTERVAL = 64, PAUSE_MIN_NS = 1000000000 };
 enum { RUNNING = 1, STOP_FORMAT, STOP_SEQUENCE, STOP_SAMPLE, STOP_PAUSE, STOP_ROUTE, STOP_LEASE };
+// Indexes of `handlers`. The last is followed by one for each further media thread.
+enum { RELAY = 0, LEARN = 2, ENQUEUE = 4 };
+// Enough for 30 ms of G.711 with SRTP and header extensions, over IPv6.
+enum { RECORD_PACKET_BYTES = 340 };
 
 // In network byte order. The key of a stream that we send has no local address and port, which NAT may change.
 struct key {
@@ -73,6 +81,17 @@ struct lease {
     u64 clock_offset, until, routes_changed;
 };
 
+// So many more packets of a peer may go to a ring buffer. The next one must pass the firewall.
+struct grant {
+    u32 thread, packets;
+};
+
+struct record {
+    u32 length;
+    // From the IP header on.
+    u8 packet[RECORD_PACKET_BYTES];
+};
+
 struct map {
     u32 type, key_size, value_size, max_entries, flags;
 };
@@ -81,8 +100,12 @@ struct map SECTION("maps") slots = {MAP_HASH, sizeof(struct key), sizeof(u32), 1
 struct map SECTION("maps") flows = {MAP_ARRAY, sizeof(u32), sizeof(struct flow), 1};
 struct map SECTION("maps") next_hops = {MAP_ARRAY, sizeof(u32), sizeof(struct next_hop), 1};
 struct map SECTION("maps") leases = {MAP_ARRAY, sizeof(u32), sizeof(struct lease), 1};
+// The keys have no SSRC.
+struct map SECTION("maps") grants = {MAP_HASH, sizeof(struct key), sizeof(struct grant), 1};
+// Each media thread loads this file again, for a ring buffer and a `voxmesh_enqueue` of its own.
+struct map SECTION("maps") ring = {MAP_RINGBUF, 0, 0, 1};
 // The kernel empties this when the process ends. Before Linux 6.6 the attached programs outlive it.
-struct map SECTION("maps") handlers = {MAP_PROG_ARRAY, sizeof(u32), sizeof(u32), 4};
+struct map SECTION("maps") handlers = {MAP_PROG_ARRAY, sizeof(u32), sizeof(u32), 1};
 
 // The IP header is followed by two words of UDP and three of RTP.
 struct headers {
@@ -188,6 +211,20 @@ INLINE int rewrite(struct skb *skb, const struct flow *flow, const struct next_h
     return !store_bytes(skb, ETHERNET_BYTES + (is_v6 ? 4 : 2), &length, 2, 0);
 }
 
+INLINE int hand_over(struct skb *skb, const struct key *key) {
+    struct grant *grant = map_lookup(&grants, key);
+    u32 packets = grant ? grant->packets : 0;
+    if (!packets)
+        return PASS;
+    grant->packets = packets - 1;
+    if (skb->gso_size || skb->len - ETHERNET_BYTES > RECORD_PACKET_BYTES)
+        // Those that follow go to the socket too, so that none overtakes it.
+        grant->packets = 0;
+    else
+        tail_call(skb, &handlers, ENQUEUE + grant->thread);
+    return PASS;
+}
+
 INLINE int relay(struct skb *skb, const int is_v6) {
     struct headers headers = {};
     if (skb->pkt_type != PACKET_HOST || !read_headers(skb, &headers, is_v6))
@@ -198,8 +235,10 @@ INLINE int relay(struct skb *skb, const int is_v6) {
     copy_address(key.local, ip + SOURCE_WORD + ADDRESS_WORDS, is_v6);
     key.stream = udp[4] | (u64)udp[0] << 32;
     u32 *found = map_lookup(&slots, &key);
-    if (!found)
-        return PASS;
+    if (!found) {
+        key.stream = (u64)udp[0] << 32;
+        return hand_over(skb, &key);
+    }
     // The entry of a hash map can be reused while it is read, so the flow repeats the stream.
     u32 slot = *found;
     struct flow *flow = map_lookup(&flows, &slot);
@@ -264,11 +303,32 @@ INLINE int dispatch(struct skb *skb, const u32 first) {
     return PASS;
 }
 
-SECTION("classifier/ingress") int voxmesh_ingress(struct skb *skb) { return dispatch(skb, 0); }
-SECTION("classifier/egress") int voxmesh_egress(struct skb *skb) { return dispatch(skb, 2); }
+SECTION("classifier/ingress") int voxmesh_ingress(struct skb *skb) { return dispatch(skb, RELAY); }
+SECTION("classifier/egress") int voxmesh_egress(struct skb *skb) { return dispatch(skb, LEARN); }
 SECTION("classifier/relay4") int voxmesh_relay4(struct skb *skb) { return relay(skb, 0); }
 SECTION("classifier/relay6") int voxmesh_relay6(struct skb *skb) { return relay(skb, 1); }
 SECTION("classifier/learn4") int voxmesh_learn4(struct skb *skb) { return learn(skb, 0); }
 SECTION("classifier/learn6") int voxmesh_learn6(struct skb *skb) { return learn(skb, 1); }
+
+SECTION("classifier/enqueue") int voxmesh_enqueue(struct skb *skb) {
+    u64 length = skb->len - ETHERNET_BYTES;
+    // The compiler would merge the two comparisons, and the verifier would learn no bounds from them.
+    asm volatile("" : "+r"(length));
+    if (length > RECORD_PACKET_BYTES)
+        return PASS;
+    asm volatile("" : "+r"(length));
+    struct record *record = length < UDP_BYTES ? 0 : ringbuf_reserve(&ring, sizeof *record, 0);
+    // While the ring buffer is full, the socket takes the packets.
+    if (!record)
+        return PASS;
+    record->length = length;
+    if (load_bytes(skb, ETHERNET_BYTES, record->packet, length)) {
+        ringbuf_discard(record, 0);
+        return PASS;
+    }
+    ringbuf_submit(record, 0);
+    // tcx has no TC_ACT_STOLEN.
+    return DROP;
+}
 
 char SECTION("license") _license[] = "Apache-2.0";

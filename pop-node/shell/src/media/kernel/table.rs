@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use aya::Ebpf;
 use aya::maps::{Array, HashMap, Map, MapData, MapError};
 use pop_media::media::offload::{Flow, FlowId, FlowTable, Progress, Slot, StopCause};
@@ -26,13 +26,17 @@ const ONLY_IF_NEW: u64 = 1;
 /// The codes of [`StopCause`] follow.
 const RUNNING: u32 = 1;
 
-type Key = [u8; 40];
+pub(super) type Key = [u8; 40];
 type FlowWords = [u32; 24];
 
-/// Returns a map with a descriptor of its own.
-fn open<T: TryFrom<Map, Error = MapError>>(programs: &Ebpf, name: &str) -> Result<T> {
-    let Some(Map::Array(data) | Map::HashMap(data)) = programs.map(name) else {
-        bail!("no map {name}")
+pub(super) fn open<T: TryFrom<Map, Error = MapError>>(programs: &Ebpf, name: &str) -> Result<T> {
+    duplicate(programs.map(name).with_context(|| format!("no map {name}"))?)
+}
+
+/// Returns the map with a descriptor of its own.
+pub(super) fn duplicate<T: TryFrom<Map, Error = MapError>>(map: &Map) -> Result<T> {
+    let (Map::Array(data) | Map::HashMap(data) | Map::RingBuf(data)) = map else {
+        bail!("a map of an unknown type")
     };
     let data = MapData::from_fd(data.fd().as_fd().try_clone_to_owned()?)?;
     Ok(Map::from_map_data(data)?.try_into()?)
@@ -49,7 +53,7 @@ fn stream(ssrc: u32, peer_port: u16, local_port: u16) -> [u8; 8] {
     (u64::from(ssrc) << 32 | u64::from(peer_port) << 16 | u64::from(local_port)).to_be_bytes()
 }
 
-fn key(peer: SocketAddr, local: Option<SocketAddr>, ssrc: u32) -> Key {
+pub(super) fn key(peer: SocketAddr, local: Option<SocketAddr>, ssrc: u32) -> Key {
     let (local_ip, local_port) = local.map(|at| (address(at.ip()), at.port())).unwrap_or_default();
     let bytes = address(peer.ip()).into_iter().chain(local_ip);
     let mut key = [0; 40];

@@ -7,11 +7,15 @@ use pop_media::media::offload::{
     Flow, FlowId, FlowTable as _, PacketFormat, Progress, Slot, StopCause,
 };
 use pop_media::rtp::{Header, Jitter};
+use proto::id::LegId;
 use proto::time::Duration;
 
 use super::*;
+use crate::drops::{Drops, Reason};
 
 const PASS: u32 = u32::MAX;
+/// `TC_ACT_SHOT`: the stack does not get the packet.
+const TAKEN: u32 = 2;
 const REDIRECT: u32 = 7;
 
 fn checksum(parts: &[&[u8]]) -> u16 {
@@ -59,6 +63,7 @@ struct Bench {
     relay: KernelRelay,
     table: Table,
     lease: Lease,
+    ring: Ring,
     clock: Clock,
     flow: Flow,
     slot: Slot,
@@ -73,7 +78,7 @@ impl Bench {
         set_capabilities(None, sets).unwrap();
         let relay = KernelRelay::load(4, 2).unwrap();
         let clock = Clock::start();
-        let (mut table, lease) = relay.open_thread(1, clock).unwrap();
+        let ThreadMaps { mut table, lease, ring } = relay.open_thread(1, clock).unwrap();
         let at = |host: u8, port: u16| {
             let text =
                 if is_v6 { format!("2001:db8:{host}::{host}") } else { format!("192.0.2.{host}") };
@@ -110,7 +115,7 @@ impl Bench {
             },
         };
         let slot = table.add(&flow).unwrap();
-        Self { relay, table, lease, clock, flow, slot }
+        Self { relay, table, lease, ring, clock, flow, slot }
     }
 
     fn run(&self, program: &str, frame: &[u8]) -> (u32, Vec<u8>) {
@@ -303,6 +308,124 @@ fn attached_programs_relay_until_their_process_ends_and_the_next_one_replaces_th
             near.recv(&mut [0; 99]).is_ok_and(|length| length == 62)
         });
         assert!(has_stopped, "the kernel still relays");
+    }
+}
+
+const LEG: LegId = LegId(9);
+
+/// The flow's peer has a grant for the ring buffer instead.
+fn with_grant(is_v6: bool) -> Bench {
+    let mut bench = Bench::new(is_v6);
+    bench.table.remove(bench.slot, &bench.flow.id);
+    bench.grant();
+    bench
+}
+
+impl Bench {
+    fn grant(&mut self) {
+        self.ring.grant(LEG, self.flow.id.local, self.flow.id.source, self.clock.now());
+    }
+
+    fn is_renewable(&self, after_seconds: u64) -> bool {
+        self.ring
+            .is_renewable(self.flow.id.local, self.clock.now() + Duration::from_secs(after_seconds))
+    }
+
+    fn offer(&self, payload: &[u8]) -> u32 {
+        self.run("voxmesh_ingress", &frame(self.flow.id.source, self.flow.id.local, 57, payload)).0
+    }
+
+    fn read_ring(&mut self, drops: &Drops) -> Vec<Vec<u8>> {
+        let mut payloads = Vec::new();
+        let mut buffer = [0; 1_600];
+        while let Some(record) = self.ring.receive(&mut buffer, drops) {
+            let Record::Packet { leg, source, length } = record else { continue };
+            assert_eq!((leg, source), (LEG, self.flow.id.source));
+            payloads.push(buffer[..length].to_vec());
+        }
+        payloads
+    }
+}
+
+#[test]
+fn the_ring_buffer_gets_63_packets_of_the_peer_for_each_one_that_has_passed_the_firewall() {
+    for is_v6 in [false, true] {
+        let mut bench = with_grant(is_v6);
+        let drops = Drops::default();
+        let FlowId { source, local, .. } = bench.flow.id;
+        let stranger = frame(SocketAddr::new(source.ip(), 4_002), local, 57, &[1; 172]);
+        assert_eq!(bench.run("voxmesh_ingress", &stranger), (PASS, stranger));
+        for first_length in [12, 230] {
+            let payloads = Vec::from_iter((0..63).map(|n| vec![n; first_length + usize::from(n)]));
+            assert!(payloads.iter().all(|payload| bench.offer(payload) == TAKEN));
+            assert_eq!([bench.offer(&[1; 172]), bench.offer(&[2; 172])], [PASS; 2]);
+            assert_eq!(bench.read_ring(&drops), payloads);
+            assert!(bench.is_renewable(0));
+            bench.grant();
+            assert!(
+                !bench.ring.is_renewable(local, proto::time::Instant::ZERO),
+                "it is not used yet"
+            );
+        }
+
+        assert_eq!([bench.offer(&[1; 400]), bench.offer(&[2; 172])], [PASS; 2], "none overtakes");
+        assert!(bench.is_renewable(1));
+        bench.grant();
+        assert_eq!(bench.offer(&[4; 172]), TAKEN);
+
+        bench.ring.revoke(local);
+        assert_eq!(bench.offer(&[5; 172]), PASS);
+        assert!(bench.read_ring(&drops).is_empty(), "the port may belong to another call by now");
+    }
+}
+
+#[test]
+fn a_full_ring_buffer_leaves_packets_to_the_socket() {
+    let mut bench = with_grant(false);
+    let has_room = |_: &u64| {
+        bench.grant();
+        bench.offer(&[1; 172]) == TAKEN
+    };
+    assert_eq!((0..10_000).take_while(has_room).count(), RECORDS_MAX);
+    assert_eq!(bench.read_ring(&Drops::default()).len(), RECORDS_MAX);
+    assert_eq!(bench.offer(&[1; 172]), TAKEN);
+}
+
+#[test]
+fn the_ring_buffer_refuses_what_a_socket_would() {
+    for is_v6 in [false, true] {
+        let mut bench = with_grant(is_v6);
+        let payload = Vec::from_iter(0..171);
+        let good = frame(bench.flow.id.source, bench.flow.id.local, 57, &payload);
+        let [addresses, udp] = if is_v6 { [22, 54] } else { [26, 34] };
+        let changed =
+            |at: usize, value: u16| [&good[..at], &value.to_be_bytes(), &good[at + 2..]].concat();
+        let unfinished = !checksum(&[&good[addresses..udp], &[0, 17, 0, 179]]);
+        for (name, frame, is_valid) in [
+            ("padded", [&good[..], &[7; 3]].concat(), true),
+            ("unfinished checksum", changed(udp + 6, unfinished), true),
+            ("no checksum", changed(udp + 6, 0), !is_v6),
+            ("damaged", changed(udp + 100, 0), false),
+            ("cut", good[..good.len() - 1].to_vec(), false),
+            ("shorter than its header", changed(udp + 4, 7), false),
+        ] {
+            let drops = Drops::default();
+            bench.grant();
+            assert_eq!(bench.run("voxmesh_ingress", &frame).0, TAKEN, "{name}");
+            assert_eq!(
+                bench.read_ring(&drops),
+                Vec::from_iter(is_valid.then(|| payload.clone())),
+                "{name}"
+            );
+            assert_eq!(drops.get(Reason::MediaChecksum), u64::from(!is_valid), "{name}");
+            if !is_valid {
+                assert_eq!(
+                    (bench.offer(&payload), bench.is_renewable(600)),
+                    (PASS, false),
+                    "{name}"
+                );
+            }
+        }
     }
 }
 
