@@ -72,7 +72,9 @@ pub(super) async fn run(table: &mut Table, quick: bool) -> Result<()> {
     // Saturation leaves calls behind that nobody hangs up, and they would count against the limit.
     let scene = start(&MEMBERS).await?;
     let far = traffic(&scene, "far", &["iad1"], HOLD)?;
-    let shares = offer(far, Load::PerSecond(400.0), Duration::from_secs(20)).await?.invites;
+    // Two cores carry this rate through all POPs, so that none is shed and each call ends.
+    let shares = offer(far, Load::PerSecond(150.0), Duration::from_secs(40)).await?.invites;
+    scene.idle(SOON).await?;
     let share = |id| anyhow::Ok(shares.get(&scene.sip(id)?.ip()).copied().unwrap_or(0));
     let shares = MEMBERS.into_iter().map(share).collect::<Result<Vec<u32>>>()?;
     let [least, most] =
