@@ -196,7 +196,7 @@ impl Team {
         tokio::try_join!(self.agent.hear(guest_hz), self.guest_hears(guest_hz, AGENT_HZ)).map(drop)
     }
 
-    /// Waits until the nodes mix nothing, then stops them all for a second. The caller must keep hearing `hz`.
+    /// Waits until the nodes mix nothing, then stops them all. The caller must keep hearing `hz`.
     pub async fn check_direct(&mut self, caller: &Party, hz: u16) -> Result<()> {
         use chaos::lab::process::Signal;
 
@@ -208,11 +208,12 @@ impl Team {
         let start = now();
         // Longer, and the POPs would give the nodes up.
         tokio::time::sleep(Duration::from_millis(300)).await;
-        let frames = caller.tone.hearing().times(hz, &(start..now())).len();
+        // Frames are not counted: on a busy machine, a browser's fake microphone makes too few.
+        let gap = caller.tone.hearing().longest_gap(hz, &(start..now()));
         nodes.iter().try_for_each(|node| self.stage.mesh.signal(node, Signal::CONT))?;
         ensure!(
-            frames >= 10,
-            "the caller heard {frames} frames of {hz} Hz while the nodes stood still"
+            gap <= Duration::from_millis(120),
+            "the caller heard no {hz} Hz for {gap:?} while the nodes stood still"
         );
         Ok(())
     }
