@@ -270,13 +270,11 @@ async fn expect_whole_call(is_v6: bool, layout: Layout, setup: [&str; 2]) -> Res
     talk.talk(100).await?;
     let (_, source) = talk.send(0, SOON)?.context("a packet was lost")?;
     talk.carriers.hang_up(&talk.call).await?;
-    let record = talk.scene.wait_for_cdrs("fra1", 1).await?.remove(0);
+    let far_pop = if layout == Layout::TwoPops { "iad1" } else { "fra1" };
+    let near = talk.scene.wait_for_cdrs("fra1", 1).await?.remove(0)["quality_in"].take();
+    let far = talk.scene.wait_for_cdrs(far_pop, 1).await?.remove(0)["quality_out"].take();
     let packets = talk.sequence.wrapping_sub(65_003);
-    let figures = [("quality_in", "received"), ("quality_in", "lost"), ("quality_out", "sent")];
-    assert_eq!(
-        figures.map(|(leg, name)| record[leg][name].as_u64()),
-        [packets, 3, packets].map(|it| Some(it.into()))
-    );
+    assert_eq!([&near["received"], &near["lost"], &far["sent"]], [packets, 3, packets].each_ref());
     shell("ip link delete near; ip link delete far; nft flush ruleset")?;
     Ok(source)
 }
