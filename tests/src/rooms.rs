@@ -203,17 +203,22 @@ impl Team {
         let is_unmixed = async || Ok((self.stage.sum("pop_app_rooms").await == 0.0).then_some(()));
         eventually("no node mixes the call", TIMEOUT, is_unmixed).await?;
         caller.hear(hz).await?;
+        let count = |start| caller.tone.hearing().times(hz, &(start..now())).len();
+        // A browser's fake microphone runs slow while the machine is busy.
+        eventually("the speaker sends at full pace", TIMEOUT, async || {
+            Ok((count(now().before(Duration::from_millis(300))) >= 13).then_some(()))
+        })
+        .await?;
         let nodes = Vec::from_iter(self.stage.mesh.apps().iter().map(|node| node.host()));
         nodes.iter().try_for_each(|node| self.stage.mesh.signal(node, Signal::STOP))?;
         let start = now();
         // Longer, and the POPs would give the nodes up.
         tokio::time::sleep(Duration::from_millis(300)).await;
-        // Frames are not counted: on a busy machine, a browser's fake microphone makes too few.
-        let gap = caller.tone.hearing().longest_gap(hz, &(start..now()));
+        let frames = count(start);
         nodes.iter().try_for_each(|node| self.stage.mesh.signal(node, Signal::CONT))?;
         ensure!(
-            gap <= Duration::from_millis(120),
-            "the caller heard no {hz} Hz for {gap:?} while the nodes stood still"
+            frames >= 10,
+            "the caller heard {frames} frames of {hz} Hz while the nodes stood still"
         );
         Ok(())
     }
