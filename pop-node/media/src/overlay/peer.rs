@@ -61,8 +61,8 @@ pub(super) struct Path {
     /// The sequence of the probe to echo, and when it came.
     echo: Option<(u16, Instant)>,
     reports: VecDeque<RemoteReport>,
-    /// Reports that arrive earlier may count loss of the previous route.
-    reports_valid_from: Option<Instant>,
+    /// Until the peer echoes a probe of a new route, its reports may add loss of the previous one.
+    awaits_baseline: bool,
     pub(super) used_by_peer: bool,
     rtt: Option<Duration>,
     sent: VecDeque<(u16, Instant)>,
@@ -88,7 +88,7 @@ impl Path {
             silent: None,
             echo: None,
             reports: VecDeque::new(),
-            reports_valid_from: None,
+            awaits_baseline: false,
             used_by_peer: false,
             rtt: None,
             sent: VecDeque::new(),
@@ -109,12 +109,12 @@ impl Path {
 
     /// Applies a BGP hint. Returns true if the route changed, which discards the measurements of
     /// our sending direction. Liveness and the measurements of the peer's direction stay.
-    pub(super) fn apply_hint(&mut self, hint: Hint, now: Instant) -> bool {
+    pub(super) fn apply_hint(&mut self, hint: Hint) -> bool {
         let another = hint.changed > self.against.changed;
         self.against = hint;
         if another {
-            let reported_within = self.interval + self.rtt.take().unwrap_or_default();
-            self.reports_valid_from = Some(now + reported_within);
+            self.rtt = None;
+            self.awaits_baseline = true;
             self.sent.clear();
             // The last report is what the next ones are compared with.
             self.reports.drain(..self.reports.len().saturating_sub(1));
@@ -152,9 +152,9 @@ impl Path {
     /// Handles the far end's report on our sending direction.
     pub(super) fn handle_report(&mut self, heard: ReceptionReport, now: Instant) {
         self.used_by_peer = heard.used;
-        if self.reports_valid_from.is_some() {
+        if self.awaits_baseline {
             self.reports.clear();
-            self.reports_valid_from.take_if(|from| now >= *from);
+            self.awaits_baseline = self.rtt.is_none();
         }
         if self.reports.len() >= REPORTS_MAX {
             self.reports.pop_front();
