@@ -231,9 +231,10 @@ impl Paths {
 
     fn decide(&mut self, peer: &PopId, now: Instant) {
         let busy = self.busy;
+        let [soon, idle] = [DECIDE_INTERVAL, DECIDE_INTERVAL_IDLE]
+            .map(|interval| self.tick_before(now + interval));
         let Some(state) = self.peers.get_mut(peer) else { return };
-        state.decide =
-            now + if state.has_calls(now) { DECIDE_INTERVAL } else { DECIDE_INTERVAL_IDLE };
+        state.decide = if state.has_calls(now) { soon } else { idle };
         state.clear_suspicions_if_unseen(now);
         for path in state.paths.values_mut() {
             path.observe(now);

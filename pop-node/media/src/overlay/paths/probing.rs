@@ -22,6 +22,9 @@ const UNUSED: Duration = Duration::from_millis(450);
 const IDLE: Duration = Duration::from_millis(250);
 /// Any other path is probed at this interval.
 const SLOW: Duration = Duration::from_secs(1);
+/// The timers of all paths fire together, at most this often. Wake-ups then do not grow with the number of peers,
+/// and the probes on one connection share a packet.
+const TICK: Duration = FAST;
 /// From this many peers with calls on, fast probes become rarer, so that they cost no more together.
 const FAST_PEERS: u32 = 30;
 /// All paths are reported at this interval; in between, probes report only those in use.
@@ -78,12 +81,13 @@ impl Paths {
         heard: Vec<ReceptionReport>,
         now: Instant,
     ) {
-        let spread = self.next_random();
+        // A rare probe goes up to a fifth earlier than announced, so that they spread over the ticks.
+        let ticks = interval.div_duration_f64(TICK) * 0.2 * self.next_random();
+        let next_probe = self.tick_before((now + interval).before(TICK.mul_f64(ticks.floor())));
         let Some(path) = self.peers.get_mut(peer).and_then(|state| state.paths.get_mut(&id)) else {
             return;
         };
-        // A probe goes up to a fifth earlier than announced, so that probes of many do not march in step.
-        path.next_probe = now + interval.mul_f64(1.0 - 0.2 * spread);
+        path.next_probe = next_probe;
         let (path_sequence, echo) = path.send(now);
         let via = path.hop.via.clone();
         let ends = Relayed { from: PopTag::of(&self.config.own), to: PopTag::of(peer) };
@@ -109,6 +113,12 @@ impl Paths {
         if let Some(path) = path {
             self.push(PathCommand::Probe { to, path, bytes });
         }
+    }
+
+    /// Returns the last tick up to `at`. Each POP has another phase.
+    pub(super) fn tick_before(&self, at: Instant) -> Instant {
+        let phase = (u128::from(at.as_nanos()) + u128::from(self.config.seed)) % TICK.as_nanos();
+        at.before(Duration::from_nanos_u128(phase))
     }
 
     fn next_random(&mut self) -> f64 {

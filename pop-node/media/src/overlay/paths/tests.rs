@@ -63,6 +63,24 @@ fn a_probe_costs_the_same_with_ten_times_the_peers() {
 }
 
 #[test]
+fn fifty_peers_with_calls_wake_the_task_as_often_as_one() {
+    let [one, fifty] = [1, 50].map(|peers| {
+        let mut paths = join(peers);
+        for n in 0..peers {
+            let now = START + Duration::from_micros(n as u64 * 300);
+            run(&mut paths, now);
+            paths.handle_media(&peer(n), 1, std::iter::empty(), now);
+        }
+        run(&mut paths, START + Duration::from_millis(500));
+        let end = START + Duration::from_millis(1_500);
+        let wake =
+            || paths.poll_timeout().filter(|at| *at <= end).map(|now| paths.handle_timeout(now));
+        std::iter::from_fn(wake).count()
+    });
+    assert_eq!((one, fifty), (40, 40));
+}
+
+#[test]
 fn a_join_is_linear_and_ends_with_three_relays_for_each_peer() {
     let [small, large] = [20, 200].map(|peers| {
         let mut paths = alone();
