@@ -10,6 +10,14 @@ use proto::time::Instant;
 /// POP are older than it is. Longer calls count as that long.
 const ORIGIN_OFFSET: Duration = Duration::from_secs(7 * 86_400);
 
+/// Never returns without a deadline.
+pub(crate) async fn sleep_until(at: Option<std::time::Instant>) {
+    match at {
+        Some(at) => tokio::time::sleep_until(at.into()).await,
+        None => std::future::pending().await,
+    }
+}
+
 /// Turns the system's monotonic clock into the cores' `Instant`, counted from [`ORIGIN_OFFSET`] it began.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {

@@ -21,7 +21,7 @@ use proto::time::Instant;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::registry::{Instance, Registry};
-use crate::clock::Clock;
+use crate::clock::{Clock, sleep_until};
 use crate::drops::{Drops, Reason};
 use crate::media;
 
@@ -394,13 +394,6 @@ async fn answer<T>(pending: &mut Option<oneshot::Receiver<T>>) -> Option<T> {
             *pending = None;
             answer.ok()
         }
-        None => std::future::pending().await,
-    }
-}
-
-async fn sleep_until(at: Option<std::time::Instant>) {
-    match at {
-        Some(at) => tokio::time::sleep_until(at.into()).await,
         None => std::future::pending().await,
     }
 }

@@ -410,13 +410,6 @@ impl Signaling {
     }
 }
 
-async fn sleep_until(at: Option<std::time::Instant>) {
-    match at {
-        Some(at) => tokio::time::sleep_until(at.into()).await,
-        None => std::future::pending().await,
-    }
-}
-
 /// Returns the epoch a view gives a POP; 0 if it does not name it.
 pub fn epoch_in(view: &pop_core::view::View, own: &PopId) -> Epoch {
     Epoch(view.pop(own).map_or(0, |pop| pop.epoch))

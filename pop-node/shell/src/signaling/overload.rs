@@ -5,7 +5,8 @@ use bytes::Bytes;
 use pop_sip::sip::Flow;
 use proto::time::Instant;
 
-use super::{Signaling, SipEvent, sleep_until};
+use super::{Signaling, SipEvent};
+use crate::clock::sleep_until;
 
 /// In overload this many messages share a turn of the loop, which costs more than a refusal.
 const BATCH: usize = 64;

@@ -8,6 +8,7 @@
 //! What was sent before the outbox was dropped reaches the peer's events, or the stream fails here. A failed
 //! write therefore ends nothing: what has arrived is still read, and reading tells how the QUIC stream ended.
 
+mod acks;
 mod finish;
 mod resume;
 mod wire;
@@ -16,11 +17,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use acks::Deferred;
 use bytes::BytesMut;
 pub(super) use finish::BACKLOG_MAX;
 use pop_core::pop::{CallStream, StreamEvent};
 use proto::call::call_message::Kind;
-use proto::call::{CallMessage, StreamAck, StreamHello};
+use proto::call::{CallMessage, StreamHello};
 use proto::overlay::PathId;
 use quinn::{Connection, RecvStream, SendStream, VarInt, WriteError};
 pub(super) use resume::Resumable;
@@ -34,6 +36,7 @@ use wire::{Malformed, NoHello, StreamOutcome, next_message, read_failed, read_he
 use super::registry::{Connections, Instance};
 use super::stream_limit::OpenStream;
 use super::{Context, Event};
+use crate::clock::sleep_until;
 use crate::drops::Reason;
 
 /// Up to this many messages may wait for the peer's flow control. A call sends about five in its
@@ -174,6 +177,7 @@ struct StreamTask {
     unacked: VecDeque<Box<CallMessage>>,
     acked: u32,
     received: u32,
+    deferred: Deferred,
     /// The number of QUIC streams tried so far: of two hellos, the one with the higher number wins.
     attempt: u32,
 }
@@ -197,6 +201,7 @@ impl StreamTask {
             unacked: VecDeque::new(),
             acked: 0,
             received: 0,
+            deferred: Deferred::default(),
             attempt: 0,
         }
     }
@@ -392,12 +397,15 @@ impl StreamTask {
         mut resumptions: Option<&mut mpsc::Receiver<Box<Resumed>>>,
     ) -> StreamOutcome {
         let (send, receive) = &mut *pair;
+        // All that is unacknowledged has been sent again.
+        self.deferred.messages = 0;
         // This takes what came with the hello.
         if let Err(step) = self.take_messages(&mut buffer, send).await {
             return step;
         }
         loop {
             if self.ending {
+                self.flush(send).await;
                 return Box::pin(self.finish(pair, buffer, path, resumptions)).await;
             }
             tokio::select! {
@@ -410,9 +418,13 @@ impl StreamTask {
                         self.context.drops.count(Reason::CallStreamFull);
                         return StreamOutcome::Broken;
                     }
-                    let _ = write(send, &message).await;
+                    let is_deferred = self.deferred.add(&message);
                     self.unacked.push_back(message);
+                    if !is_deferred {
+                        self.flush(send).await;
+                    }
                 }
+                () = sleep_until(self.deferred.deadline) => self.flush(send).await,
                 chunk = receive.read_chunk(MESSAGE_BYTES_MAX as usize, true) => match chunk {
                     Ok(Some(chunk)) => {
                         buffer.extend_from_slice(&chunk.bytes);
@@ -420,7 +432,10 @@ impl StreamTask {
                             return step;
                         }
                     }
-                    Ok(None) if buffer.is_empty() => return StreamOutcome::Peers,
+                    Ok(None) if buffer.is_empty() => {
+                        self.flush(send).await;
+                        return StreamOutcome::Peers;
+                    }
                     Ok(None) => return StreamOutcome::Broken,
                     Err(error) => return read_failed(&error),
                 },
@@ -449,7 +464,6 @@ impl StreamTask {
         buffer: &mut BytesMut,
         send: &mut SendStream,
     ) -> Result<(), StreamOutcome> {
-        let before = self.received;
         loop {
             // The task's memory is that of its largest state, so no message is held across an await.
             let message = match next_message(buffer) {
@@ -478,10 +492,8 @@ impl StreamTask {
         if buffer.is_empty() {
             *buffer = BytesMut::new();
         }
-        if self.received != before {
-            let ack = StreamAck { received: self.received };
-            let written = write(send, &CallMessage { kind: Some(Kind::Ack(ack)) });
-            let _ = written.await;
+        if !self.deferred.add_ack(self.received) {
+            self.flush(send).await;
         }
         Ok(())
     }
