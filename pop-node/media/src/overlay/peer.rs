@@ -27,6 +27,8 @@ const ENOUGH: u32 = 100;
 /// Probes may come later than announced by this share, and by what follows.
 const PROBE_TIMEOUT_FACTOR: f64 = 1.4;
 const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(25);
+/// No echo comes on a path that works in one direction only.
+const ECHO_TIMEOUT: Duration = Duration::from_secs(1);
 /// A report this much younger than our own suspicion refutes it.
 const REFUTE_MARGIN: Duration = Duration::from_millis(150);
 /// A path that received something this recently is alive. While one path is suspect, all are probed
@@ -61,8 +63,9 @@ pub(super) struct Path {
     /// The sequence of the probe to echo, and when it came.
     echo: Option<(u16, Instant)>,
     reports: VecDeque<RemoteReport>,
-    /// Until the peer echoes a probe of a new route, its reports may add loss of the previous one.
-    awaits_baseline: bool,
+    /// Until the peer echoes a probe of a new route, or until this time, its reports may add loss of the previous
+    /// one.
+    baseline_due: Option<Instant>,
     pub(super) used_by_peer: bool,
     rtt: Option<Duration>,
     sent: VecDeque<(u16, Instant)>,
@@ -88,7 +91,7 @@ impl Path {
             silent: None,
             echo: None,
             reports: VecDeque::new(),
-            awaits_baseline: false,
+            baseline_due: None,
             used_by_peer: false,
             rtt: None,
             sent: VecDeque::new(),
@@ -109,12 +112,12 @@ impl Path {
 
     /// Applies a BGP hint. Returns true if the route changed, which discards the measurements of
     /// our sending direction. Liveness and the measurements of the peer's direction stay.
-    pub(super) fn apply_hint(&mut self, hint: Hint) -> bool {
+    pub(super) fn apply_hint(&mut self, hint: Hint, now: Instant) -> bool {
         let another = hint.changed > self.against.changed;
         self.against = hint;
         if another {
             self.rtt = None;
-            self.awaits_baseline = true;
+            self.baseline_due = Some(now + self.interval + ECHO_TIMEOUT);
             self.sent.clear();
             // The last report is what the next ones are compared with.
             self.reports.drain(..self.reports.len().saturating_sub(1));
@@ -152,9 +155,9 @@ impl Path {
     /// Handles the far end's report on our sending direction.
     pub(super) fn handle_report(&mut self, heard: ReceptionReport, now: Instant) {
         self.used_by_peer = heard.used;
-        if self.awaits_baseline {
+        if self.baseline_due.is_some() {
             self.reports.clear();
-            self.awaits_baseline = self.rtt.is_none();
+            self.baseline_due.take_if(|due| self.rtt.is_some() || now >= *due);
         }
         if self.reports.len() >= REPORTS_MAX {
             self.reports.pop_front();

@@ -142,7 +142,7 @@ impl Paths {
     pub fn handle_hint(&mut self, peer: &PopId, path: PathId, hint: Hint, now: Instant) {
         let Some(state) = self.peers.get_mut(peer) else { return };
         if let Some(known) = state.paths.get_mut(&path) {
-            if known.apply_hint(hint) {
+            if known.apply_hint(hint, now) {
                 state.choice.forget(&known.hop);
             }
             state.decide = now;

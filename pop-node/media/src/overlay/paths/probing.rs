@@ -23,8 +23,9 @@ const IDLE: Duration = Duration::from_millis(250);
 /// Any other path is probed at this interval.
 const SLOW: Duration = Duration::from_secs(1);
 /// The timers of all paths fire together, at most this often. Wake-ups then do not grow with the number of peers,
-/// and the probes on one connection share a packet.
-const TICK: Duration = FAST;
+/// and the probes on one connection share a packet. It is a tenth shorter than [`FAST`], so that the probe after a
+/// lost one is not overdue on a standby path.
+const TICK: Duration = Duration::from_micros(22_500);
 /// From this many peers with calls on, fast probes become rarer, so that they cost no more together.
 const FAST_PEERS: u32 = 30;
 /// All paths are reported at this interval; in between, probes report only those in use.

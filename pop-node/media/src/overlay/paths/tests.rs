@@ -77,7 +77,7 @@ fn fifty_peers_with_calls_wake_the_task_as_often_as_one() {
             || paths.poll_timeout().filter(|at| *at <= end).map(|now| paths.handle_timeout(now));
         std::iter::from_fn(wake).count()
     });
-    assert_eq!((one, fifty), (40, 40));
+    assert!(one == fifty && (40..=45).contains(&one), "{one} and {fifty} times a second");
 }
 
 #[test]

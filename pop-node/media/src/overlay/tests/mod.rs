@@ -279,6 +279,20 @@ fn hints_that_come_together_are_decided_on_together() {
 }
 
 #[test]
+fn one_lost_probe_does_not_make_the_standby_suspect() {
+    let mut world = World::new(3, &two_disjoint());
+    world.run(Duration::from_secs(10));
+    world.wires.get_mut(&id(1, 1)).unwrap().loss = 100;
+    let is_suspect = |_: &u32| {
+        world.run(Duration::from_millis(500));
+        let paths = world.pops[0].report(world.now).remove(0).paths;
+        paths.iter().any(|path| matches!(path.sending.health, Health::Suspect(_)))
+    };
+    let suspect = (0..120).filter(is_suspect).count();
+    assert!(suspect <= 4, "suspect for {suspect} of 120 half seconds");
+}
+
+#[test]
 fn what_was_measured_on_a_route_says_nothing_about_the_next_one() {
     (0..50).for_each(change_a_lossy_route);
 }
