@@ -160,3 +160,21 @@ fn a_clock_behind_the_certificate_is_named() {
         Ok(())
     });
 }
+
+#[test]
+fn root_without_the_capabilities_is_told_that_the_kernel_relay_will_be_off() {
+    run(async {
+        let mesh = Mesh::prepare(&Topology {
+            kernel_relay: true,
+            ..Topology::three_regions(&bin_dir()?)
+        })?;
+        let mut check = Command::new("setpriv");
+        check.arg("--bounding-set=-bpf").arg(bin_dir()?.join("pop-node"));
+        let output =
+            check.args(["check", "--config"]).arg(mesh.config(&Node::pop("fra1"))).output()?;
+        let printed = String::from_utf8([output.stderr, output.stdout].concat())?;
+        assert!(output.status.success(), "{printed}");
+        assert!(printed.contains("the kernel relay will be off: it needs CAP_BPF"), "{printed}");
+        Ok(())
+    });
+}

@@ -95,12 +95,13 @@ pub fn check(config: &Config, wall: SystemTime) -> Findings {
     findings
 }
 
-/// Only a check that runs as the service knows the service's capabilities.
+/// Only a check that runs as the service or as root knows which capabilities the POP can have.
 fn kernel_relay(config: &Config) -> Option<String> {
-    let is_unit = std::env::var_os("STATE_DIRECTORY").is_some();
+    let knows =
+        std::env::var_os("STATE_DIRECTORY").is_some() || rustix::process::geteuid().is_root();
     match kernel::find_obstacle(config).err().filter(|_| config.is_pop)? {
         Unavailable::SwitchedOff => None,
-        Unavailable::NoCapabilities if !is_unit => None,
+        Unavailable::NoCapabilities if !knows => None,
         why => Some(format!("the kernel relay will be off: {why}")),
     }
 }

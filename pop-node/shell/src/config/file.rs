@@ -168,11 +168,23 @@ pub(super) struct Media {
 }
 
 #[derive(Deserialize, Default, PartialEq, Eq)]
-#[serde(rename_all = "lowercase")]
+#[serde(try_from = "toml::Value")]
 pub(super) enum KernelRelay {
     #[default]
     Auto,
     Off,
+}
+
+impl TryFrom<toml::Value> for KernelRelay {
+    type Error = &'static str;
+
+    fn try_from(value: toml::Value) -> Result<Self, Self::Error> {
+        match value.as_str() {
+            Some("auto") => Ok(Self::Auto),
+            Some("off") => Ok(Self::Off),
+            _ => Err("[media] kernel_relay has no such value; write \"auto\" or \"off\""),
+        }
+    }
 }
 
 /// Expedited forwarding, as RFC 4594 §4.1 recommends for voice.

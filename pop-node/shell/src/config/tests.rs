@@ -194,6 +194,7 @@ fn values_that_cannot_be_are_refused_with_a_fix() {
         ("max_calls = 1000", "max_calls = 0", "[limits] max_calls is 0"),
         ("session_expires = 1800", "session_expires = 60", "[sip] session_expires is 60"),
         ("min_session_expires = 90", "min_session_expires = 30", "[sip] min_session_expires"),
+        ("kernel_relay = \"auto\"", "kernel_relay = false", "write \"auto\" or \"off\""),
         ("probe_interval = 180", "probe_interval = 1", "[sip] probe_interval is 1"),
     ];
     for (from, to, expected) in cases {
