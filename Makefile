@@ -4,6 +4,7 @@
 #   make install               builds them, then installs programs, units, user and directories
 #   make install FROM=DIR      takes the programs from DIR, and builds nothing; desk is optional
 #   make install DESTDIR=DIR   puts the files below DIR and makes no user: for packages
+#   make pgo                   builds them, and pop-node twice more for profile-guided optimization
 #   make deb [FROM=DIR]        makes Debian packages in target/deb
 #   make image [FROM=DIR]      makes a container image in target/image
 #   make release [FROM=DIR]    makes packages, an archive, the image and checksums in target/publish
@@ -24,10 +25,14 @@ examples = control-plane.toml control-user.conf pop-node.toml app-node.toml gate
 from = $(or $(FROM),$(CARGO_TARGET_DIR)/dist)
 to = $(DESTDIR)$(PREFIX)
 
-.PHONY: all deb image install release
+.PHONY: all deb image install pgo release
 
 all:
 	$(CARGO) build --locked --profile dist -p control-plane -p meshctl -p pop-node -p desk
+
+pgo:
+	$(CARGO) build --locked --profile dist -p control-plane -p meshctl -p pop-node -p desk -p chaos
+	deploy/pgo/build "$(CARGO_TARGET_DIR)/dist" "$(CARGO_TARGET_DIR)/pgo"
 
 deb: $(if $(FROM),,all)
 	deploy/debian/build "$(from)" "$(CARGO_TARGET_DIR)/deb"
@@ -35,7 +40,7 @@ deb: $(if $(FROM),,all)
 image: $(if $(FROM),,all)
 	deploy/image "$(from)" "$(CARGO_TARGET_DIR)/image"
 
-release: $(if $(FROM),,all)
+release: $(if $(FROM),,pgo)
 	deploy/release "$(from)" "$(CARGO_TARGET_DIR)/publish"
 
 install: $(if $(FROM),,all)

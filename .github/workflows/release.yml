@@ -61,6 +61,7 @@ jobs:
           apt-get install --yes --no-install-recommends cmake protobuf-compiler debhelper help2man skopeo umoci espeak-ng
           git config --global --add safe.directory "$PWD"
           rustup toolchain install
+          rustup component add llvm-tools
       - run: make release
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         with:
