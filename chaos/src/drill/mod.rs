@@ -315,6 +315,12 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_training_of_the_release_build_can_be_read() {
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/pgo/training.toml");
+        assert_eq!(find(file).unwrap().faults.last().unwrap().verb, fault::Verb::Restart);
+    }
+
+    #[test]
     fn every_drill_that_is_compiled_in_can_be_read() {
         assert_eq!(list().unwrap().len(), BUILT_IN.len());
         for (name, _) in BUILT_IN {
