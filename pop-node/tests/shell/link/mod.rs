@@ -1,5 +1,6 @@
 //! Two links in one process: call streams, datagrams, and whom they refuse.
 
+mod acks;
 mod closing;
 
 use std::net::{SocketAddr, UdpSocket};
@@ -14,10 +15,7 @@ use pop_shell::drops::{Drops, Reason};
 use pop_shell::link::{Event, Links, Peer, Settings};
 use pop_shell::media;
 use prost::Message as _;
-use proto::call::{
-    CallBye, CallMessage, CallProgress, CapsuleAck, GuardMessage, StreamHello, call_message::Kind,
-    guard_message::Kind as GuardKind,
-};
+use proto::call::{CallBye, CallMessage, CallProgress, StreamHello, call_message::Kind};
 use proto::id::PopId;
 use tokio::sync::{mpsc, watch};
 
@@ -142,42 +140,6 @@ async fn call_messages_go_both_ways_and_streams_end_in_order() {
     assert!(back.send(message(200)));
     assert_eq!(sin.call().await, (theirs.clone(), StreamEvent::Message(bye)));
     assert_eq!(sin.call().await, (theirs, StreamEvent::Closed));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_standbys_acknowledgements_share_packets_and_all_arrive_in_order() {
-    let ack = |version| {
-        let kind = Some(GuardKind::Ack(CapsuleAck { version, ..<_>::default() }));
-        CallMessage { kind: Some(Kind::Guard(GuardMessage { kind })) }
-    };
-    let mesh = Authority::new("demo");
-    let (mut fra, mut sin, connection) = pair(&mesh).await;
-    let ours = local(&sin.id, 1);
-    let outbox = fra.links.open(ours.clone());
-    assert!(outbox.send(message(100)));
-    assert_eq!(fra.call().await, (ours.clone(), StreamEvent::Opened));
-    let Event::Accepted { outbox: back, .. } = sin.event().await else { panic!() };
-    let mut expect = async |event| assert_eq!(fra.call().await, (ours.clone(), event));
-    assert!(back.send(ack(0)));
-    expect(StreamEvent::Message(ack(0))).await;
-
-    let (frames, start) = (connection.stats().frame_rx.stream, tokio::time::Instant::now());
-    for version in 1..=40 {
-        assert!(back.send(ack(version)));
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
-    for version in 1..=40 {
-        expect(StreamEvent::Message(ack(version))).await;
-    }
-    let frames = connection.stats().frame_rx.stream - frames;
-    assert!(u128::from(frames) <= 2 + start.elapsed().as_millis() / 20, "{frames} frames");
-
-    let last = [ack(41), message(200), ack(42)];
-    assert!(last.iter().all(|message| back.send(message.clone())));
-    drop(back);
-    for event in last.map(StreamEvent::Message).into_iter().chain([StreamEvent::Closed]) {
-        expect(event).await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
