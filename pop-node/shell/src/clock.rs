@@ -10,7 +10,7 @@ use proto::time::Instant;
 /// POP are older than it is. Longer calls count as that long.
 const ORIGIN_OFFSET: Duration = Duration::from_secs(7 * 86_400);
 
-/// Never returns without a deadline.
+/// With `None`, it waits for ever.
 pub(crate) async fn sleep_until(at: Option<std::time::Instant>) {
     match at {
         Some(at) => tokio::time::sleep_until(at.into()).await,
