@@ -44,7 +44,12 @@ fn phase(hz: u16, sample: usize) -> f32 {
 
 /// Returns whether 20 ms at 8 kHz have this tone, with at least a third of the amplitude that phones send.
 pub fn has_tone(frame: impl Iterator<Item = i16>, hz: u16) -> bool {
-    let (mut real, mut imaginary) = (0.0, 0.0);
+    tone_amplitude(frame, hz) >= AMPLITUDE / 3.0
+}
+
+/// Measures a tone in 20 ms at 8 kHz. The edge of a tone 200 Hz away adds up to a tenth of that tone's amplitude.
+pub fn tone_amplitude(frame: impl Iterator<Item = i16>, hz: u16) -> f32 {
+    let (mut real, mut imaginary) = (0.0_f32, 0.0);
     for (n, sample) in frame.enumerate() {
         // Without this Hann window, a loud tone that begins within the frame would be found everywhere.
         let sample = f32::from(sample) * (1.0 - phase(50, n).cos());
@@ -52,7 +57,7 @@ pub fn has_tone(frame: impl Iterator<Item = i16>, hz: u16) -> bool {
         real += sample * cos;
         imaginary += sample * sin;
     }
-    2.0 * real.hypot(imaginary) / FRAME as f32 >= AMPLITUDE / 3.0
+    2.0 * real.hypot(imaginary) / FRAME as f32
 }
 
 pub(super) fn to_tape(samples: &[i16]) -> Arc<[Bytes]> {

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use chaos::endpoint::tones::{FRAME, has_tone};
+use chaos::endpoint::tones::{FRAME, tone_amplitude};
 use chaos::lab::process::{Process, start_in};
 use chaos::peers::eventually;
 use futures_util::{SinkExt as _, StreamExt as _};
@@ -24,6 +24,9 @@ pub const ESPEAK: &str =
 pub const SUMMARY: &str = "The customer asked about a parcel.";
 /// Downloads of the models are included.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
+const AMPLITUDE: f32 = 4_000.0;
+/// Above what the start or end of a neighbouring line's tone causes in the middle of a frame.
+const AMPLITUDE_MIN: f32 = AMPLITUDE / 8.0;
 
 /// The first line is what the engine hears in any other speech.
 #[derive(Clone, Copy)]
@@ -38,13 +41,14 @@ impl Script {
     /// Returns a second of a line's tone.
     pub fn sound(self, line: &str) -> Result<Vec<i16>> {
         let step = std::f32::consts::TAU * f32::from(self.hz(line)?) / 8_000.0;
-        Ok((0..8_000_u16).map(|n| (4_000.0 * (step * f32::from(n)).sin()) as i16).collect())
+        Ok((0..8_000_u16).map(|n| (AMPLITUDE * (step * f32::from(n)).sin()) as i16).collect())
     }
 
     /// Returns how many frames of 8 kHz have a line's tone.
     pub fn count(self, line: &str, samples: &[i16]) -> usize {
-        let has =
-            |frame: &&[i16]| self.hz(line).is_ok_and(|hz| has_tone(frame.iter().copied(), hz));
+        let has = |frame: &&[i16]| {
+            self.hz(line).is_ok_and(|hz| tone_amplitude(frame.iter().copied(), hz) >= AMPLITUDE_MIN)
+        };
         samples.chunks_exact(FRAME).filter(has).count()
     }
 
