@@ -160,7 +160,10 @@ fn sighup_reads_the_endpoints_again() {
         let front = TcpListener::bind((node.ip(), 0)).await?;
         let alias = front.local_addr()?;
         tokio::spawn(forward(front, node));
+        let text = fs::read_to_string(&file)?;
+        fs::write(&file, text.replacen("[pop]\n", "[pop]\nsite = 'fra'\n", 1))?;
         hang_up(&mut mesh, alias.to_string())?;
+        ensure!(logged(&log, "only after a restart").await?.contains(r#"keys="pop.site""#));
         beats_at(&mesh, &[alias]).await
     });
 }
