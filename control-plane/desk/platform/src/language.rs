@@ -12,10 +12,20 @@ const DETECTED: &str = "ara:ar ben:bn ces:cs cmn:zh dan:da deu:de ell:el eng:en 
     hun:hu ind:id ita:it jpn:ja kor:ko nld:nl pes:fa pol:pl por:pt ron:ro rus:ru spa:es swe:sv tam:ta tgl:tl \
     tha:th tur:tr ukr:uk urd:ur vie:vi";
 
+const SAMPLE_CHARS_MAX: usize = 400;
+const COMMON_WORDS_MIN: usize = 2;
 /// Trigrams need more than a chat message has, so these words decide for a short text in Latin letters.
 const COMMON_WORDS: [(&str, &str); 8] = [
-    ("de", "ich nicht ist und das der die mein meine habe bitte wo wie ein eine mit noch kann"),
-    ("en", "the is my i and to have not you it where how can with this please what was"),
+    (
+        "de",
+        "ich nicht ist und das der die mein meine habe bitte wo wie ein eine mit noch kann \
+        wann warum welche bin sind wird kommt gibt mir sie wir zu auf danke",
+    ),
+    (
+        "en",
+        "the is my i and to have not you it where how can with this please what was \
+        when why which does are for your want need get thanks",
+    ),
     (
         "es",
         "el la mi es y los las del donde esta hola quiero por una con como tengo gracias ha que",
@@ -50,7 +60,7 @@ pub fn read_tag(text: &str) -> Option<String> {
 pub fn detect(text: &str) -> Option<(&'static str, bool)> {
     let pairs = || DETECTED.split(' ').filter_map(|pair| pair.split_once(':'));
     let allowed = pairs().filter_map(|(code, _)| Lang::from_code(code)).collect();
-    let sample = crate::words::excerpt(text, 400);
+    let sample = crate::words::excerpt(text, SAMPLE_CHARS_MAX);
     // Digits have a script too.
     sample.chars().find(|c| c.is_alphabetic())?;
     let found = Detector::with_allowlist(allowed).detect(&sample)?;
@@ -62,14 +72,32 @@ pub fn detect(text: &str) -> Option<(&'static str, bool)> {
     if found.is_reliable() { Some((tag, true)) } else { guess(&sample).map(|tag| (tag, false)) }
 }
 
-fn guess(text: &str) -> Option<&'static str> {
-    let words = crate::words::words(text, false);
+fn count_common_words(text: &str) -> [(usize, &'static str); 8] {
+    let words = crate::words::words(&crate::words::excerpt(text, SAMPLE_CHARS_MAX), false);
     let count =
         |common: &str| common.split(' ').filter(|word| words.iter().any(|own| own == word)).count();
-    let mut counts = COMMON_WORDS.map(|(tag, common)| (count(common), tag));
+    COMMON_WORDS.map(|(tag, common)| (count(common), tag))
+}
+
+fn guess(text: &str) -> Option<&'static str> {
+    let mut counts = count_common_words(text);
     counts.sort_unstable();
     let [.., (second, _), (best, tag)] = counts;
-    (best >= 2 && best > second).then_some(tag)
+    (best >= COMMON_WORDS_MIN && best > second).then_some(tag)
+}
+
+/// Returns a conversation's language after a message, and whether it leaves little doubt. A guess replaces
+/// the known language only if that has a list of common words too, and the message has clearly fewer of those.
+pub fn after_message(known: Option<String>, text: &str) -> (Option<String>, bool) {
+    let Some((tag, is_certain)) = detect(text) else { return (known, false) };
+    let counts = count_common_words(text);
+    let count = |wanted: &str| counts.iter().find(|(_, it)| *it == wanted).map(|(count, _)| *count);
+    let is_replaced = |known: &str| {
+        let has_lead = |own| count(tag) >= Some(own + COMMON_WORDS_MIN);
+        known != tag && (is_certain || count(known).is_some_and(has_lead))
+    };
+    let kept = known.filter(|known| !is_replaced(primary(known)));
+    (kept.or_else(|| Some(tag.to_owned())), is_certain)
 }
 
 /// `"Hello"`, or `{ en = "Hello", es = "Hola" }`.

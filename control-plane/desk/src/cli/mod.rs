@@ -317,9 +317,12 @@ async fn rotate_keys(desk: &Desk) -> Result<()> {
 async fn print_link(desk: &Desk, email: &str, removes_totp: bool) -> Result<()> {
     let mut db = desk.store.write().await?;
     let user = User::find(&mut db, "email", &email.trim().to_lowercase()).await?;
-    let user = user
-        .filter(|user| !user.rights.is_disabled)
-        .with_context(|| format!("{email} is no user, or is disabled"))?;
+    let user = user.filter(|user| !user.rights.is_disabled).with_context(|| {
+        format!(
+            "{email} is no user, or is disabled: add or enable the user in Settings, Users, \
+            or with desk token and POST /v1/users"
+        )
+    })?;
     if removes_totp {
         store_totp(&mut db, &user.id, None).await?;
         audit::add(&mut db, ACTOR, "user.totp_reset", &user.id).await?;

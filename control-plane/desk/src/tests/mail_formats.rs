@@ -390,6 +390,14 @@ async fn bounces_are_recognised_in_plain_text_and_after_a_relay() {
         assert!(matches!(receipt.target, Target::Own(id) if id == OUR_ID), "{mail}");
         assert_eq!(receipt.problem, problem.map(|why| format!("it has bounced: {why}")));
     }
+    let site = super::site::Site::start(false).await;
+    for prefix in ["notification-", "login-"] {
+        let copy = relayed.replace(OUR_ID, &format!("{prefix}{OUR_ID}"));
+        let mail = format!("From: MAILER-DAEMON\n{report}\n\n{copy}\n--a--\n");
+        let receipt = parse_raw(mail.replace('\n', "\r\n").into()).await.1.unwrap();
+        let apply = desk_records::conversations::outbound::apply_bounce;
+        assert!(apply(&site.desk, "mail", &receipt).await.unwrap(), "{prefix}");
+    }
     let answer = format!(
         "Message-ID: <2@a>\nIn-Reply-To: <{OUR_ID}@example.com>\nReferences: <{OUR_ID}@example.com>"
     );

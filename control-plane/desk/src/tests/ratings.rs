@@ -52,8 +52,8 @@ async fn each_channel_stores_one_rating_and_reopens_nothing(site: Site) {
             "{kind}: {question}"
         );
         assert!(kind != "chat" || question["choices"] == json!(["1", "2", "3", "4", "5"]));
-        for score in ["4", "2"] {
-            assert_eq!(site.write(kind, score).await, id, "{kind}");
+        for text in ["Thanks!", "4", "2"] {
+            assert_eq!(site.write(kind, text).await, id, "{kind}");
         }
         assert_eq!(site.conversation(&id).await["status"], "resolved", "{kind}");
         let ratings = site.api.items("/v1/ratings").await;

@@ -47,12 +47,25 @@ function choices({ choices, text }: Message) {
   return element("div", { className: "choices", role: "group", ariaLabel: text }, ...buttons);
 }
 
+/** Choices that the visitor has passed over. Without them, their question would make no sense. */
+const pastChoices = ({ choices }: Message) =>
+  element("ul", { className: "past" }, ...choices.map((it) => element("li", { dir: "auto" }, it)));
+
+/** Returns the message whose choices can be clicked. A rating can still follow the visitor's thanks. */
+function openQuestion(messages: Message[]) {
+  const last = messages.at(-1);
+  if (!last?.is_last) return last;
+  const before = messages.findLast((it) => it !== last && (!it.is_own || it.is_last));
+  return last.is_own && !before?.is_last ? before : last;
+}
+
 export function history(): Item[] {
   const { chat, unsent } = view;
   const messages = chat?.state.messages ?? [];
   const items: Item[] = [];
   const welcome = chat?.welcome;
   if (welcome) items.push([welcome, () => bubble(welcome)]);
+  const open = unsent.length === 0 && openQuestion(messages);
   let agent: string | null = null;
   messages.forEach((message, index) => {
     const { id, author, is_own, is_last } = message;
@@ -61,10 +74,13 @@ export function history(): Item[] {
     agent = is_last ? null : (author ?? agent);
     // The text changes when a later message completes a card number.
     items.push([`${id} ${message.text}`, () => content(message)]);
+    const hasChoices = message.choices.length > 0;
+    const isChosen = message.choices.some((it) => it === (next?.text ?? unsent[0]?.body));
+    if (hasChoices && message !== open && !isChosen)
+      items.push([`${id}!`, () => pastChoices(message)]);
     if (is_last || next?.is_own !== is_own || caption(next) !== caption(message))
       items.push(line(id, is_own ? "caption own" : "caption", caption(message)));
-    if (!next && unsent.length === 0 && message.choices.length > 0)
-      items.push([`${id}?`, () => choices(message)]);
+    if (hasChoices && message === open) items.push([`${id}?`, () => choices(message)]);
     if (is_last) items.push(line(id, "event", words.ended));
   });
   for (const { id, body } of unsent) {

@@ -72,6 +72,8 @@ async fn chat_and_rate(page: &Page, api: &Api) -> Result<String> {
     api.post(&format!("{path}/messages"), &reply).await?;
     widget_shows(page, "How satisfied").await?;
     widget_shows(page, "The chat has ended").await?;
+    write(page, "Thanks!", "Thanks!").await?;
+    page.wait_for(&format!("!{FRAME}.querySelector('.unsent')")).await?;
     click_in_widget(page, "4").await?;
     widget_shows(page, "Thank you for your rating").await?;
     let unresolved = api.get("/v1/conversations").await?;

@@ -122,8 +122,17 @@ impl ChatState {
                 if !names.contains_key(author) {
                     names.insert(author.clone(), first_name(db, author).await?);
                 }
-                let is_last = count == messages.len() && conversation.state == State::Closed;
-                self.messages.push(describe(desk, message, names.get(author), is_last));
+                let is_closed = conversation.state == State::Closed;
+                let is_last = is_closed && count == messages.len();
+                let is_last_reply =
+                    is_closed && messages.iter().skip(count).all(|it| it.kind == Kind::Inbound);
+                self.messages.push(describe(
+                    desk,
+                    message,
+                    names.get(author),
+                    is_last,
+                    is_last_reply,
+                ));
                 self.has_undelivered |= message.status == Status::Sent;
             }
             let since_reply =
@@ -142,7 +151,13 @@ fn is_shown(message: &Message) -> bool {
         && (message.status != Status::Failed || message.author != BOT)
 }
 
-fn describe(desk: &Desk, message: &Message, name: Option<&Option<String>>, is_last: bool) -> Value {
+fn describe(
+    desk: &Desk,
+    message: &Message,
+    name: Option<&Option<String>>,
+    is_last: bool,
+    is_last_reply: bool,
+) -> Value {
     let Message { id, kind, status, content, created_at, .. } = message;
     let files = content.attachments.iter().enumerate().map(|(index, file)| {
         json!({ "name": file.name, "is_image": file.is_image(), "is_refused": file.problem.is_some(),
@@ -150,7 +165,7 @@ fn describe(desk: &Desk, message: &Message, name: Option<&Option<String>>, is_la
     });
     let is_own = *kind == Kind::Inbound;
     // A digit is a rating only for a day, and while the conversation is resolved.
-    let has_expired = content.is_survey && !(is_last && now() < *created_at + DAY);
+    let has_expired = content.is_survey && !(is_last_reply && now() < *created_at + DAY);
     let choices = if has_expired { &[] } else { content.choices.as_slice() };
     json!({
         "id": id, "is_own": is_own, "author": name, "at": created_at, "is_automatic": content.is_automatic,

@@ -55,7 +55,7 @@ pub fn register(app: &mut App) {
     });
     personal_data::declare(app, data::Cases);
     app.add(search::SOURCE);
-    app.check("cases", Level::Warning, "correct calendar in Settings, Cases", |desk| {
+    app.check("cases", Level::Warning, "correct calendar in Settings, Case types", |desk| {
         Box::pin(types::copy_calendars(desk))
     });
 }

@@ -171,8 +171,8 @@ async fn add(
         attachments::fetch_later(desk, db, &message, 0).await?;
         return Ok((if is_event { "event" } else { "echo" }, None));
     }
-    if let Some(score) = conversation.read_rating(db, &message.content).await? {
-        Box::pin(conversation.add_rating_message(desk, db, channel, &mut message, score)).await?;
+    if conversation.answers_survey(desk, db, &message.content).await? {
+        Box::pin(conversation.add_survey_answer(desk, db, channel, &mut message)).await?;
         return Ok(("rating", None));
     }
     // It may have been answered before a restore.
@@ -242,7 +242,7 @@ async fn place(
             found.row.thread = own;
             return Ok(Some(found));
         }
-        Some(found) if found.read_rating(db, content).await?.is_some() => return Ok(Some(found)),
+        Some(found) if found.answers_survey(desk, db, content).await? => return Ok(Some(found)),
         earlier => earlier,
     };
     let sql = "SELECT id FROM tombstone WHERE id IN ($1, $2)";
@@ -366,12 +366,8 @@ impl Conversation {
         if !self.details.is_language_certain {
             let known =
                 self.row.language.take().or(language.as_deref().and_then(language::read_tag));
-            let detected = language::detect(&content.text);
-            let certain = detected.filter(|(_, is_certain)| *is_certain).map(|(tag, _)| tag);
-            self.details.is_language_certain = certain.is_some();
-            let known =
-                known.filter(|known| certain.is_none_or(|tag| tag == language::primary(known)));
-            self.row.language = known.or(detected.map(|(tag, _)| tag.to_owned()));
+            (self.row.language, self.details.is_language_certain) =
+                language::after_message(known, &content.text);
         }
         if self.details.subject.is_empty() {
             self.details.subject = excerpt(&subject, 200);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use async_trait::async_trait;
+use desk_platform::access::MAIL_ID_PREFIX;
 use desk_platform::error::{Permanent, Retry, conflict};
 use desk_platform::jobs::{self, Job};
 use desk_platform::maintenance::restored_at;
@@ -21,6 +22,13 @@ use crate::ids::ConversationId;
 const RETRY_PERIOD: Duration = HOUR;
 /// A receipt can overtake the answer that has the provider's id.
 const RECEIPT_DELAY: Duration = Duration::from_secs(10);
+/// Begins the id of an e-mail about a user's notifications. A UUID follows.
+pub(crate) const NOTIFICATION_ID_PREFIX: &str = "notification-";
+
+/// Returns the UUID in the id of an e-mail to a user.
+pub fn strip_notice_prefix(id: &str) -> Option<&str> {
+    [NOTIFICATION_ID_PREFIX, MAIL_ID_PREFIX].into_iter().find_map(|prefix| id.strip_prefix(prefix))
+}
 
 impl Conversation {
     /// Returns until when free text may be sent, if the channel has a limit.
@@ -408,6 +416,13 @@ pub async fn apply_receipt(desk: &Desk, channel: &str, receipt: &Receipt) -> Res
 
 /// Applies a mailbox's receipt, which may also be about a web chat's reply that went out by mail.
 pub async fn apply_bounce(desk: &Desk, channel: &str, receipt: &Receipt) -> Result<bool> {
+    if matches!(&receipt.target, Target::Own(id) if strip_notice_prefix(id).is_some()) {
+        if let Some(problem) = &receipt.problem {
+            tracing::warn!(channel, "an e-mail to a user was not delivered: {problem}");
+            telemetry::count_drop("notification_mail");
+        }
+        return Ok(true);
+    }
     let sql = "SELECT c.channel FROM message AS m JOIN conversation AS c ON c.id = m.conversation_id \
         WHERE m.id = $1 AND c.kind = 'chat'";
     let chat: Option<String> = match &receipt.target {

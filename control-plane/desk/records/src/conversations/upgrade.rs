@@ -64,7 +64,7 @@ pub(super) async fn check(desk: &Desk) -> Result<String> {
         count < 1_000,
         "reports still lack {count} conversations of the earlier version"
     );
-    Ok("reports have the conversations of the earlier version".to_owned())
+    Ok("reports are up to date".to_owned())
 }
 
 impl Conversation {

@@ -12,7 +12,7 @@ use desk_platform::{DAY, Desk, Timestamp, new_id, telemetry};
 
 use super::notifications::{MAIL_DELAY, trim};
 use crate::conversations::channel::{self, Channel};
-use crate::conversations::outbound::send_notice;
+use crate::conversations::outbound::{NOTIFICATION_ID_PREFIX, send_notice};
 use crate::ids::ConversationId;
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(30);
@@ -94,7 +94,7 @@ async fn remind(
 /// Returns whether the mail server has taken it.
 async fn send(desk: &Desk, channel: &Channel, to: &str, path: &str) -> Result<bool> {
     let text = format!("You have unread notifications:\n\n{}/{path}", desk.config.url);
-    let id = new_id();
+    let id = format!("{NOTIFICATION_ID_PREFIX}{}", new_id());
     let sending = send_notice(desk, channel, &id, to, "Unread notifications in your inbox", &text);
     let outcome = tokio::time::timeout(SEND_TIMEOUT, sending).await;
     let failure = match outcome.unwrap_or_else(|elapsed| Err(elapsed.into())) {

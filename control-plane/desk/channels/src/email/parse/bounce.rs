@@ -3,6 +3,7 @@
 use desk_platform::words::excerpt;
 use desk_records::conversations::channel::{Receipt, Target};
 use desk_records::conversations::message::Status;
+use desk_records::conversations::outbound::strip_notice_prefix;
 use mail_parser::{Message, MessageParser};
 
 use super::{Mail, ids, part};
@@ -24,7 +25,8 @@ const COPY_FIELDS: [&str; 6] =
 fn own_target(mail: &Mail, id: &str) -> Option<Target> {
     let (id, domain) = id.split_once('@')?;
     let own_domain = url::quirks::domain_to_ascii(mail.policy.own.rsplit('@').next()?);
-    let is_own = own_domain.eq_ignore_ascii_case(domain) && uuid::Uuid::try_parse(id).is_ok();
+    let uuid = strip_notice_prefix(id).unwrap_or(id);
+    let is_own = own_domain.eq_ignore_ascii_case(domain) && uuid::Uuid::try_parse(uuid).is_ok();
     is_own.then(|| Target::Own(id.to_owned()))
 }
 

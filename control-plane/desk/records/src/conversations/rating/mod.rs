@@ -9,6 +9,8 @@ use desk_platform::error::Refusal;
 use desk_platform::events::publish;
 use desk_platform::http::{Api, Context, Empty, List, PAGE, raw_routes, read_cursor, write_cursor};
 use desk_platform::keys::{hex, random};
+use desk_platform::packs::Packs;
+use desk_platform::packs::commands::Command;
 use desk_platform::roles::Scope;
 use desk_platform::store::{Db, args};
 use desk_platform::{App, DAY, Desk, Timestamp, now, telemetry, words};
@@ -64,6 +66,11 @@ fn read_score(text: &str) -> Option<i64> {
     Some(digit.into()).filter(|score| SCORES.contains(score))
 }
 
+fn is_thanks(packs: &Packs, text: &str) -> bool {
+    let said = packs.read_commands(text);
+    said.is(Command::Thanks) || (said.has(Command::Thanks) && said.is(Command::Goodbye))
+}
+
 fn link(desk: &Desk, id: &str) -> String {
     format!("{}/rate/{id}", desk.config.url)
 }
@@ -113,11 +120,12 @@ impl Conversation {
             };
             Content::text(format!("{question}{}", String::from_iter(SCORES.rev().map(line))))
         } else {
-            let choices =
-                SCORES.filter(|_| channel.adapter.limits().shows_choices).map(|it| it.to_string());
+            let shows_choices = channel.adapter.limits().shows_choices;
+            let choices = SCORES.filter(|_| shows_choices).map(|it| it.to_string());
+            let scale = if shows_choices { "rating_choices" } else { "rating_scale" };
             Content {
                 choices: choices.collect(),
-                ..Content::text(format!("{question} {}", word("rating_scale", language)))
+                ..Content::text(format!("{question} {}", word(scale, language)))
             }
         };
         if !self.send_survey(desk, db, &channel, content).await? {
@@ -128,38 +136,40 @@ impl Conversation {
         db.run(sql, args![id, &self.id, now()]).await.map(drop)
     }
 
-    /// Returns the score if a customer's message answers the question.
-    pub(super) async fn read_rating(&self, db: &mut Db, content: &Content) -> Result<Option<i64>> {
+    /// Returns whether a customer's message is a score or only thanks, while the question is open.
+    pub(super) async fn answers_survey(
+        &self,
+        desk: &Desk,
+        db: &mut Db,
+        content: &Content,
+    ) -> Result<bool> {
         let may_answer = self.state == State::Closed
             && self.kind != channel::EMAIL
+            && self.details.asking.is_none()
             && content.attachments.is_empty();
-        let Some(score) = read_score(&content.text).filter(|_| may_answer) else { return Ok(None) };
         let end = |it: Rating| {
             it.rated_at.map_or(it.asked_at + ANSWER_PERIOD, |at| at + REPETITION_PERIOD)
         };
-        Ok(self
-            .rating(db)
-            .await?
-            .filter(|_| self.details.asking.is_none())
-            .map(end)
-            .filter(|end| now() < *end)
-            .map(|_| score))
+        if !may_answer || self.rating(db).await?.is_none_or(|it| end(it) <= now()) {
+            return Ok(false);
+        }
+        let packs = Packs::current_in(desk, db).await?;
+        Ok(read_score(&content.text).is_some() || is_thanks(&packs, &content.text))
     }
 
-    pub(super) async fn add_rating_message(
+    pub(super) async fn add_survey_answer(
         &mut self,
         desk: &Desk,
         db: &mut Db,
         channel: &Channel,
         message: &mut Message,
-        score: i64,
     ) -> Result<()> {
+        let score = read_score(&message.content.text);
         let preview = self.details.preview.clone();
         self.add(db, message).await?;
         self.details.preview = preview;
-        let Some(rating) = self.rating(db).await?.filter(|it| it.score.is_none()) else {
-            return Ok(());
-        };
+        let open = self.rating(db).await?.filter(|it| it.score.is_none());
+        let Some((rating, score)) = open.zip(score) else { return Ok(()) };
         self.rate(desk, db, &rating, score, "").await?;
         // Each SMS costs money.
         if !channel.adapter.limits().is_sms {

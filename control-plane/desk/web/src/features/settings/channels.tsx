@@ -74,7 +74,9 @@ function Result({ subject, is_ok, is_warning, message }: Schemas["ChannelResult"
   );
 }
 
-function Check({ id, version, canSend }: { id: string; version: unknown; canSend: boolean }) {
+function Check({ id, version, kind }: { id: string; version: unknown; kind: unknown }) {
+  const canSend = kind !== "chat";
+  const recipient = kind === "email" ? t("E-mail") : t("Number, address or user id");
   const [typed, setTyped] = useState("");
   const [to, setTo] = useState<string>();
   const query = useQuery("POST /v1/channels/{id}/check", { id }, ONCE, { to });
@@ -132,8 +134,8 @@ function Check({ id, version, canSend }: { id: string; version: unknown; canSend
           <div class="padded row fill">
             <input
               class="input"
-              aria-label={t("Number, address or user id")}
-              placeholder={t("Number, address or user id")}
+              aria-label={recipient}
+              placeholder={recipient}
               value={typed}
               onInput={({ currentTarget }) => setTyped(currentTarget.value)}
               onKeyDown={(event) => {
@@ -206,9 +208,7 @@ export function Channels() {
       starters={channels.data && starters}
       editor={() => ({
         aside: ({ storedName, version, values }) =>
-          storedName && (
-            <Check id={storedName} version={version} canSend={values.kind !== "chat"} />
-          ),
+          storedName && <Check id={storedName} version={version} kind={values.kind} />,
       })}
     />
   );
