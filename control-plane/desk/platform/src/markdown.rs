@@ -1,5 +1,7 @@
 //! The HTML of replies and articles. Raw HTML stays text, nothing is loaded from elsewhere, and a line break stays one.
 
+use std::ops::Range;
+
 use pulldown_cmark::html::push_html;
 use pulldown_cmark::{Event, LinkType, Parser, Tag, TagEnd};
 
@@ -35,6 +37,58 @@ pub fn to_html(markdown: &str) -> String {
 /// Also keeps the uploaded images, and links to other pages of the help centre.
 pub fn article_to_html(markdown: &str) -> String {
     render(markdown, true)
+}
+
+/// Removes emphasis, images and the marks of headings and code, and writes a link's URL after its text.
+/// Everything else stays as it is written, so that a plain text does not change.
+pub fn to_text(markdown: &str) -> String {
+    let mut text = String::new();
+    let mut copied = 0;
+    let mut replace = |range: Range<usize>, with: &str| {
+        // It is `None` within what has been replaced.
+        if let Some(kept) = markdown.get(copied..range.start) {
+            text.extend([kept, with]);
+            copied = range.end;
+        }
+    };
+    let part = |range: Range<usize>| markdown.get(range).unwrap_or_default();
+    let mut link = None;
+    let mut label_end = 0;
+    for (event, Range { start, end }) in Parser::new(markdown).into_offset_iter() {
+        // As in 2*3*4 and *100*#.
+        let is_literal = part(0..start).ends_with(|c: char| c.is_ascii_alphanumeric())
+            || part(end..markdown.len())
+                .starts_with(|c: char| c.is_ascii_alphanumeric() || c == '#');
+        match event {
+            Event::Start(Tag::Emphasis) if !is_literal => replace(start..start + 1, ""),
+            Event::End(TagEnd::Emphasis) if !is_literal => replace(end - 1..end, ""),
+            Event::Start(Tag::Strong) if !is_literal => replace(start..start + 2, ""),
+            Event::End(TagEnd::Strong) if !is_literal => replace(end - 2..end, ""),
+            Event::Start(Tag::Heading { .. }) => {
+                let title = part(start..end).trim_start_matches('#').strip_prefix(' ');
+                replace(start..title.map_or(start, |title| end - title.len()), "");
+            }
+            Event::Code(code) => replace(start..end, &code),
+            Event::Start(Tag::Image { .. }) => replace(start..end, ""),
+            Event::Start(Tag::Link { dest_url, .. }) => {
+                replace(start..start + 1, "");
+                link = Some(dest_url);
+                label_end = start + 1;
+                continue;
+            }
+            Event::End(TagEnd::Link) => {
+                let url = link.take().filter(|url| url::Url::parse(url).is_ok());
+                let address = url.as_deref().map(|url| url.trim_start_matches("mailto:"));
+                let address = address.filter(|it| *it != part(start + 1..label_end));
+                replace(label_end..end, &address.map(|it| format!(" ({it})")).unwrap_or_default());
+            }
+            _ => {}
+        }
+        label_end = end;
+    }
+    replace(markdown.len()..markdown.len(), "");
+    // An image leaves an empty paragraph.
+    text.replace("\n\n\n\n", "\n\n")
 }
 
 fn is_own_path(url: &str, prefix: &str) -> bool {

@@ -4,6 +4,7 @@ use desk_platform::maintenance::handle_deadlines;
 use desk_platform::{HOUR, now};
 use serde_json::{Value, json};
 
+use super::bot_dialogues::Customer;
 use super::providers::{body_of, mock};
 use super::site::Site;
 
@@ -119,6 +120,65 @@ async fn the_bot_answers_and_hands_over(site: Site) {
         site.messages(&site.newest_conversation().await, "outbound").await[0]["text"],
         "我是自动助手。 请在30天内寄回。\n\n来源：如何退货？\n\n这对您有帮助吗？"
     );
+}
+
+#[test]
+fn a_short_message_changes_the_language_only_if_it_clearly_has_another() {
+    for (known, text, expected) in [
+        ("en", "wann kommt mein rad", "de"),
+        ("en", "bin 1,75 welche grösse", "de"),
+        ("de", "how tall for size L", "en"),
+        ("de", "can i talk to a human pls", "en"),
+        ("de", "ok thanks", "de"),
+        ("de-CH", "wo ist mein velo", "de-CH"),
+        ("pl", "i to tyle", "pl"),
+    ] {
+        let (language, _) = desk_platform::language::after_message(Some(known.into()), text);
+        assert_eq!(language.unwrap(), expected, "{text}");
+    }
+}
+
+#[test]
+fn an_answer_loses_the_marks_of_markdown_and_nothing_else() {
+    use desk_platform::markdown::to_text;
+    for (markdown, text) in [
+        ("## Sizes\n\n- **S**: *small*, `155`\n- ***M***", "Sizes\n\n- S: small, 155\n- M"),
+        ("请在**30天**内\n\n![Label](/files/images/a)\n\n寄回", "请在30天内\n\n寄回"),
+        (
+            "[**Shop**](https://a.example), [Refunds](/help/en/a)",
+            "Shop (https://a.example), Refunds",
+        ),
+        ("<https://a.example> [a@b.example](mailto:a@b.example)", "https://a.example a@b.example"),
+    ] {
+        assert_eq!(to_text(markdown), text);
+    }
+    let plain = "Dial *100*# or *21*5#.\n\n1) 2*3*4 <name> a_b_c C:\\*\n    #1 [sic] &amp;";
+    assert_eq!(to_text(plain), plain);
+}
+
+#[tokio::test]
+async fn the_bot_keeps_to_the_customers_language_and_hands_over_the_last_question() {
+    let site = Site::start(false).await;
+    site.article("warranty/en", "Warranty", "Five years.", "public").await;
+    site.article("warranty/de", "Garantie", "**Fünf** Jahre.", "public").await;
+    let questions = "can i use paypal\ncan i use paypal here";
+    let paypal = json!({ "title": "PayPal", "text": "Ja, gern.", "questions": questions, "purpose": "public" });
+    site.api.send("PUT /v1/articles/paypal/de", paypal).await.ok();
+    site.channel("chat", "", "bot = true").await;
+    let tried = site.api.send("POST /v1/bot/chats", json!({ "text": "garantie?" })).await.ok();
+    assert!(tried["steps"].to_string().contains("Fünf Jahre."), "{tried}");
+    let mut customer = Customer::chat(&site, 1);
+    customer
+        .talk(&[
+            ["garantie?", "Fünf Jahre.\n\nQuelle"],
+            ["can i use paypal", "None of these"],
+            ["1", "Ja, gern."],
+            ["zebra", "did not understand"],
+            ["giraffe", "colleague"],
+        ])
+        .await;
+    let note = customer.note().await;
+    assert!(note.contains("Last question: giraffe\nFirst question: garantie?"), "{note}");
 }
 
 async fn vectors_find_other_languages_until_the_engine_fails(site: Site) {

@@ -84,6 +84,7 @@ async fn opposing_rules_end_and_an_idle_conversation_is_resolved(site: Site) {
     rule(&site, "reopen", "conversation.closed", "steps.start.change.status = 'open'").await;
     rule(&site, "hurry", "conversation.overdue", "steps.start.change.priority = 'high'").await;
     site.put("flow/resolve-idle", preset("resolve-idle"), None).await.ok();
+    assert_eq!(site.api.get("/v1/bot").await["flows"], 0);
     assert_eq!(settle(4 * DAY).await, "open");
     assert_eq!(site.conversation(&id).await["priority"], "high");
     anna.change(&id, json!({ "status": "resolved" })).await;

@@ -60,11 +60,12 @@ struct Situation {
 }
 
 impl Situation {
-    /// Also removes the quotation from the message of an e-mail.
+    /// Also removes the quotation from the message of an e-mail, and guesses a language that is unknown.
     async fn load(
         desk: &Desk,
         db: &mut Db,
-        conversation: &Conversation,
+        bot: &Bot,
+        conversation: &mut Conversation,
         message: &mut Message,
     ) -> Result<Self> {
         let mut earlier =
@@ -78,6 +79,9 @@ impl Situation {
             for line in earlier.iter_mut().filter(|line| line.is_customer) {
                 line.content.text = new_text(&line.content.text);
             }
+        }
+        if conversation.language.is_none() {
+            conversation.set_language(bot.index.guess_language(&message.content.text));
         }
         let fit = match &conversation.details.asking {
             Some(run) => flows::fit(desk, db, run, message).await?,
@@ -127,7 +131,8 @@ pub async fn answer(desk: &Desk, id: &str) -> Result<()> {
     };
     message.status = Status::Delivered;
     conversation.update(&mut db, &message).await?;
-    let situation = Box::pin(Situation::load(desk, &mut db, &conversation, &mut message)).await?;
+    let situation =
+        Box::pin(Situation::load(desk, &mut db, &bot, &mut conversation, &mut message)).await?;
     let input = situation.input(&conversation, &message);
     let Ok(mut turn) = take_turn(&bot, &Dialogue::of(&conversation), &input, &evidence) else {
         bail!("the conversation changed while the bot was searching");
@@ -153,7 +158,7 @@ async fn gather_evidence(desk: &Desk, bot: &Bot, id: &str) -> Result<Evidence> {
     let is_due = |(it, message): &(Conversation, Message)| {
         it.state == State::Bot && message.status == Status::Queued
     };
-    let Some((conversation, mut message)) = found.filter(is_due) else {
+    let Some((mut conversation, mut message)) = found.filter(is_due) else {
         return Ok(Evidence::none());
     };
     if conversation.details.asking.is_some() {
@@ -161,7 +166,7 @@ async fn gather_evidence(desk: &Desk, bot: &Bot, id: &str) -> Result<Evidence> {
         drop(db);
         db = desk.store.write().await?;
     }
-    let situation = Situation::load(desk, &mut db, &conversation, &mut message).await?;
+    let situation = Situation::load(desk, &mut db, bot, &mut conversation, &mut message).await?;
     drop(db);
     if situation.obstacle.is_some() {
         return Ok(Evidence::none());

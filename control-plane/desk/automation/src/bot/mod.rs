@@ -15,7 +15,7 @@ use desk_platform::engines::chat;
 use desk_platform::health::Level;
 use desk_platform::packs::Packs;
 use desk_platform::settings::Section as _;
-use desk_platform::{App, Desk, telemetry};
+use desk_platform::{App, Desk, Timestamp, telemetry};
 use desk_records::conversations::events::BotReplyRequested;
 use desk_records::ids::ConversationId;
 
@@ -24,7 +24,7 @@ use self::turn::{Evidence, Input, Need, Turn, take_turn};
 use crate::bot_settings::{BotSettings, ModelUse};
 pub use crate::dialogue::new_text;
 use crate::dialogue::{Dialogue, handover};
-use crate::knowledge::index::Index;
+use crate::knowledge::index::{Index, TopicId};
 use crate::knowledge::{Article, search};
 
 const MODEL_TIMEOUT: Duration = Duration::from_secs(8);
@@ -56,6 +56,15 @@ pub struct QuestionUnanswered {
     pub message_id: String,
     /// The name of an article.
     pub closest: Option<String>,
+}
+
+/// The article that the bot would send or offer first.
+#[derive(Clone)]
+pub(crate) struct Candidate {
+    pub name: String,
+    pub updated_at: Timestamp,
+    /// It would be sent without an offer.
+    pub is_clear: bool,
 }
 
 /// What differs from the published bot.
@@ -109,6 +118,24 @@ impl Bot {
         let has_failed = self.needs_vectors && !matches.uses_vectors && !query.trim().is_empty();
         anyhow::ensure!(!has_failed, ENGINE_FAILED);
         Ok(matches.into())
+    }
+
+    /// Asks no chat model.
+    pub(crate) async fn find_candidate(
+        &self,
+        desk: &Desk,
+        question: &str,
+        language: Option<&str>,
+    ) -> Result<Option<Candidate>> {
+        let ranking = self.search(desk, question, false).await?;
+        let Some(name) = ranking.closest_article(&self.settings) else { return Ok(None) };
+        let topic = TopicId::Article(name.clone());
+        Ok(self.index.public_article(name, language).map(|article| Candidate {
+            name: name.clone(),
+            updated_at: article.updated_at,
+            is_clear: ranking.clear(&self.settings) == Some(&topic)
+                && !self.index.lacks_translation(&topic, language),
+        }))
     }
 
     /// Asks the engines for what the turn needs, each thing once.

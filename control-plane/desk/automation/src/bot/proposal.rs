@@ -47,7 +47,7 @@ pub(super) struct Proposal {
 
 pub(super) struct Passage<'a> {
     pub article: &'a Article,
-    pub text: &'a str,
+    pub text: String,
 }
 
 /// OpenAI's strict mode needs every property to be required, and has no maps.
@@ -133,7 +133,7 @@ impl Proposal {
         language: &str,
     ) -> bool {
         let known =
-            cited.iter().flat_map(|it| [it.article.title.as_str(), it.text, &it.article.url]);
+            cited.iter().flat_map(|it| [it.article.title.as_str(), &it.text, &it.article.url]);
         let known = Vec::from_iter(known).join("\n");
         let written = tokens(&self.text);
         let known_tokens = tokens(&known);

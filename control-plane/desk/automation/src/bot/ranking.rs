@@ -57,6 +57,14 @@ impl Ranking {
         })
     }
 
+    /// Returns the best article, if it is good enough for an offer.
+    pub(super) fn closest_article(&self, settings: &BotSettings) -> Option<&String> {
+        self.plausible(settings).find_map(|topic| match topic {
+            TopicId::Article(name) => Some(name),
+            TopicId::Flow(_) => None,
+        })
+    }
+
     /// Returns the command that the message means. It must be halfway between `min_score` and an exact
     /// match, so that the bound suits models whose cosines are all high.
     pub(super) fn command(&self, settings: &BotSettings) -> Option<Command> {

@@ -109,6 +109,7 @@ pub struct Simulation {
     dialogue: Dialogue,
     lines: Vec<Line>,
     language: Option<String>,
+    is_language_certain: bool,
     /// The flow that waits for an answer.
     run: Option<(String, Memory)>,
     case: Value,
@@ -170,8 +171,12 @@ impl Simulation {
             self.lines.len() < LINES_MAX,
             invalid("", "the test conversation is too long: begin a new one")
         );
-        let detected = language::detect(&content.text).map(|(tag, _)| tag.to_owned());
-        self.language = script.language.map(str::to_owned).or(self.language.take()).or(detected);
+        if !self.is_language_certain {
+            (self.language, self.is_language_certain) =
+                language::after_message(self.language.take(), &content.text);
+        }
+        let guess = || bot.index.guess_language(&content.text).map(str::to_owned);
+        self.language = script.language.map(str::to_owned).or(self.language.take()).or_else(guess);
         let mut exchange = Exchange { desk, bot, script, state: self, steps: Vec::new() };
         if !exchange.state.is_handed_over {
             Box::pin(exchange.take_turn(content)).await?;

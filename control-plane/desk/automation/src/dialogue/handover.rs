@@ -79,12 +79,14 @@ impl From<Reason> for Handover {
 
 impl Dialogue {
     pub(crate) fn note(&self, reason: &Reason, lines: &[Line], is_verified: bool) -> String {
-        let question = Line::text_of(lines, self.first_question.as_ref()).unwrap_or_default();
+        let [first, last] = [&self.first_question, &self.question]
+            .map(|id| excerpt(Line::text_of(lines, id.as_ref()).unwrap_or_default(), 500));
         let offered =
             self.offered.iter().map(|(TopicId::Article(name) | TopicId::Flow(name))| name);
         let entries = [
             ("Handover", reason.describe()),
-            ("First question", excerpt(question, 500)),
+            ("Last question", if last == first { String::new() } else { last }),
+            ("First question", first),
             ("Articles sent", self.sent.join(", ")),
             ("Offered", Vec::from_iter(offered.cloned()).join(", ")),
             ("Values", self.values.join("; ")),

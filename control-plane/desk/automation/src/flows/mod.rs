@@ -358,6 +358,13 @@ pub(crate) async fn search_article(
         return Ok(Value::Null);
     };
     let text = article.answer(query);
-    let text = if env.is_call { speech::split_at_words(text, speech::WORDS_MAX).0 } else { text };
+    let text = if env.is_call { speech::split_at_words(&text, speech::WORDS_MAX).0 } else { &text };
     Ok(json!({ "title": article.title, "text": text, "url": article.url }))
+}
+
+/// Leaves out the rules.
+pub(crate) async fn count(db: &mut Db) -> Result<i64> {
+    let all = Document::all(db, DOCUMENT).await?;
+    let flows = all.iter().filter(|it| !Flow::parse(&it.text).is_ok_and(|flow| flow.is_rule()));
+    Ok(flows.count().try_into()?)
 }

@@ -1,6 +1,6 @@
 //! The passages of all articles and the examples of all flows, in memory, with their words and vectors.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use desk_platform::engines::embeddings::Vector;
 use desk_platform::jobs::{self, Job};
 use desk_platform::keys::sha256_hex;
-use desk_platform::language::Text;
+use desk_platform::language::{Text, primary};
 use desk_platform::maintenance::ServerStarting;
 use desk_platform::packs::Packs;
 use desk_platform::packs::commands::Command;
@@ -84,6 +84,8 @@ pub struct Index {
     pub(super) postings: HashMap<String, Vec<usize>>,
     /// The examples of the packs.
     pub(super) commands: Vec<(Command, Vector)>,
+    /// The words of the public articles' titles and questions, by language without its region.
+    vocabularies: BTreeMap<String, HashSet<String>>,
 }
 
 /// The last index, and its version.
@@ -123,6 +125,18 @@ fn split_passages(Article { title, text, questions, .. }: &Article) -> BTreeSet<
 /// passage: words gain nothing from it, and an embedding server keeps the scores of 0.3.0.
 fn join_title(Article { title, text, .. }: &Article) -> Option<String> {
     words::split(text, PASSAGE_BYTES_MAX).first().map(|start| format!("{title}. {start}"))
+}
+
+fn collect_vocabularies(topics: &[Topic]) -> BTreeMap<String, HashSet<String>> {
+    let mut all = BTreeMap::<String, HashSet<String>>::new();
+    for topic in topics.iter().filter(|topic| topic.purpose() == Some(Purpose::Public)) {
+        let Topic::Article(versions) = topic else { continue };
+        for Article { language, title, questions, .. } in versions {
+            let own = [title, questions].into_iter().flat_map(|text| words::words(text, false));
+            all.entry(primary(language).to_owned()).or_default().extend(own);
+        }
+    }
+    all
 }
 
 impl Sources {
@@ -176,7 +190,9 @@ impl Sources {
                 .into_iter()
                 .filter_map(|(command, id)| Some((command, vector(id)?)))
                 .collect();
-            let mut index = Index { topics: self.topics, commands, ..Index::default() };
+            let vocabularies = collect_vocabularies(&self.topics);
+            let mut index =
+                Index { topics: self.topics, commands, vocabularies, ..Index::default() };
             for ((topic, text), id) in self.passages.into_iter().zip(ids) {
                 let terms = terms(&text);
                 let passage = Passage { topic, terms: terms.len(), vector: vector(id) };
@@ -265,6 +281,26 @@ impl Index {
             }
             _ => None,
         })
+    }
+
+    /// Returns the language whose titles and questions have most of a text's words, and more than any other's.
+    pub fn guess_language(&self, text: &str) -> Option<&str> {
+        let mut said = words::words(&words::excerpt(text, PASSAGE_BYTES_MAX), false);
+        said.retain(|word| !word.contains(char::is_numeric));
+        let count = |known: &HashSet<String>| said.iter().filter(|it| known.contains(*it)).count();
+        let mut counts = Vec::from_iter(self.vocabularies.iter().map(|(tag, it)| (count(it), tag)));
+        counts.sort_unstable();
+        let (best, tag) = counts.pop()?;
+        let has_lead = counts.last().is_none_or(|(second, _)| *second < best);
+        (2 * best > said.len() && has_lead).then_some(tag.as_str())
+    }
+
+    /// Returns whether an article lacks a language that other articles have.
+    pub fn lacks_translation(&self, topic: &TopicId, language: Option<&str>) -> bool {
+        let (TopicId::Article(name), Some(wanted)) = (topic, language) else { return false };
+        let is_other = |article: &Article| primary(&article.language) != primary(wanted);
+        self.vocabularies.contains_key(primary(wanted))
+            && self.public_article(name, language).is_some_and(is_other)
     }
 
     /// Returns `None` for what customers may not see.

@@ -131,7 +131,8 @@ pub fn register(app: &mut App) {
     app.job::<index::Embed>();
     app.on::<ServerStarting>(index::invalidate_at_start);
     app.tables(Treatment::Impersonal, &["article", "embedding"]);
-    let fix = "check [engines.embeddings] in desk.toml; until then, search compares words";
+    let fix = "after a start or an import, wait until the model has loaded and indexed; otherwise check \
+        [engines.embeddings] in desk.toml. Until then, search compares words";
     app.check("knowledge", Level::Warning, fix, |desk| Box::pin(index::check(desk)));
 }
 

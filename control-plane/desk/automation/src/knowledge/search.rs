@@ -8,7 +8,7 @@ use desk_platform::engines::embeddings::Vector;
 use desk_platform::error::invalid;
 use desk_platform::http::{Context, NoParams};
 use desk_platform::packs::commands::Command;
-use desk_platform::{Desk, words};
+use desk_platform::{Desk, markdown, words};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -155,10 +155,13 @@ impl Matches {
 }
 
 impl Article {
-    pub fn answer(&self, question: &str) -> &str {
+    /// Returns plain text, which every channel can show or speak.
+    pub fn answer(&self, question: &str) -> String {
         let asked = terms(question);
-        let parts = words::split(&self.text, ANSWER_BYTES_MAX).into_iter().rev();
-        parts.max_by_key(|part| terms(part).intersection(&asked).count()).unwrap_or_default()
+        let text = markdown::to_text(&self.text);
+        let parts = words::split(&text, ANSWER_BYTES_MAX).into_iter().rev();
+        let best = parts.max_by_key(|part| terms(part).intersection(&asked).count());
+        best.unwrap_or_default().to_owned()
     }
 }
 

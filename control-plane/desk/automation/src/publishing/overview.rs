@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::stored_runs::{self, BotRun};
 use super::{drafts, questions, suite};
+use crate::flows;
 
 pub(super) fn routes(api: &mut Api) {
     api.route("GET /v1/bot", Scope::Supervise, "Count the bot's drafts and tests", read);
@@ -33,12 +34,11 @@ async fn read(cx: Context, _: NoParams, _: Empty) -> Result<BotOverview> {
     let mut db = cx.store.snapshot().await?;
     let channels = Channel::all(&cx, &mut db).await?;
     let channels = channels.into_iter().filter(|it| it.bot).map(|it| it.name).collect();
-    let sql = "SELECT COUNT(*), (SELECT COUNT(*) FROM bot_draft) FROM document WHERE kind = 'flow'";
-    let (flows, drafts) = db.one(sql, args![]).await?.unwrap_or_default();
+    let drafts = db.one("SELECT COUNT(*) FROM bot_draft", args![]).await?.unwrap_or_default();
     Ok(BotOverview {
         channels,
         version: drafts::fingerprint(&mut db).await?,
-        flows,
+        flows: flows::count(&mut db).await?,
         drafts,
         tests: suite::all(&mut db).await?.len(),
         questions: questions::count(&mut db).await?,

@@ -1,8 +1,8 @@
 //! The questions that the bot could not answer. Their text stays in their messages, and so is erased with them.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
@@ -21,14 +21,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::similarity;
-use crate::bot::{QuestionUnanswered, new_text};
-use crate::knowledge::Article;
+use crate::bot::{Bot, Candidate, QuestionUnanswered, new_text};
+use crate::knowledge::{Article, index};
 
 /// A list decrypts them all.
 const KEPT_MAX: i64 = 1_000;
 const TRIM_INTERVAL: Duration = Duration::from_mins(1);
 const QUESTION_CHARS_MAX: usize = 300;
 const WORDINGS_MAX: usize = 5;
+/// Of one request. The next continues with the questions that are left.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(2);
 
 pub(super) fn register(app: &mut App) {
     app.routes(routes);
@@ -137,8 +139,52 @@ struct UnansweredQuestion {
     closest: Option<ClosestArticle>,
 }
 
-async fn find_closest(db: &mut Db, entry: &Entry) -> Result<Option<ClosestArticle>> {
-    let Some(name) = &entry.reference.closest else { return Ok(None) };
+/// By message, for the questions from before the last change of an article.
+type Candidates = BTreeMap<String, Option<Candidate>>;
+
+/// With the version of the index.
+#[derive(Default)]
+struct CandidateCache(tokio::sync::Mutex<(Option<String>, Candidates)>);
+
+/// Searches again for the questions that an article of a later time may answer.
+async fn search_again(desk: &Desk, entries: Vec<&Entry>) -> Result<Candidates> {
+    let mut db = desk.store.read().await?;
+    let version = db.meta(index::VERSION).await?;
+    let sql = "SELECT updated_at FROM article ORDER BY updated_at DESC LIMIT 1";
+    let changed_at: Option<Timestamp> = db.one(sql, args![]).await?;
+    drop(db);
+    // While vectors are missing, a result would differ from the bot's.
+    let Ok(bot) = Bot::published(desk).await?.without_fallback(desk) else { return Ok([].into()) };
+    let cache = desk.state::<CandidateCache>();
+    let mut cache = cache.0.lock().await;
+    if cache.0 != version {
+        *cache = (version, [].into());
+    }
+    let candidates = &mut cache.1;
+    let began = Instant::now();
+    for Entry { reference, text, language } in entries {
+        let is_due =
+            Some(reference.created_at) < changed_at && !candidates.contains_key(&reference.id);
+        if is_due && began.elapsed() < SEARCH_TIME_MAX {
+            let Ok(found) = bot.find_candidate(desk, text, language.as_deref()).await else {
+                break;
+            };
+            candidates.insert(
+                reference.id.clone(),
+                found.filter(|it| it.updated_at > reference.created_at),
+            );
+        }
+    }
+    Ok(candidates.clone())
+}
+
+async fn find_closest(
+    db: &mut Db,
+    entry: &Entry,
+    candidate: Option<&Candidate>,
+) -> Result<Option<ClosestArticle>> {
+    let name = candidate.map(|it| &it.name).or(entry.reference.closest.as_ref());
+    let Some(name) = name else { return Ok(None) };
     let versions = Article::load(db, name).await?;
     let wanted = entry.language.as_deref();
     Ok(Article::choose(&versions, wanted).map(|article| ClosestArticle {
@@ -154,11 +200,20 @@ async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<UnansweredQuest
     cx.principal.require(Scope::Contacts)?;
     let mut db = cx.store.snapshot().await?;
     let entries = read_entries(&cx, &mut db).await?;
+    drop(db);
+    let groups = similarity::group(&Vec::from_iter(entries.iter().map(|it| it.text.as_str())));
+    let newest = Vec::from_iter(groups.iter().filter_map(|group| entries.get(*group.first()?)));
+    let candidates = Box::pin(search_again(&cx, newest)).await?;
+    let mut db = cx.store.read().await?;
     let mut items = Vec::new();
-    for group in similarity::group(&Vec::from_iter(entries.iter().map(|it| it.text.as_str()))) {
+    for group in groups {
         let members = Vec::from_iter(group.into_iter().filter_map(|index| entries.get(index)));
         let Some(newest) = members.first() else { continue };
-        let closest = find_closest(&mut db, newest).await?;
+        let candidate = candidates.get(&newest.reference.id).and_then(Option::as_ref);
+        if candidate.is_some_and(|it| it.is_clear) {
+            continue;
+        }
+        let closest = find_closest(&mut db, newest, candidate).await?;
         let others = members.iter().map(|it| &it.text).filter(|text| **text != newest.text);
         let conversations = members.iter().map(|it| &*it.reference.conversation_id);
         items.push(UnansweredQuestion {

@@ -422,6 +422,10 @@ impl Conversation {
         self.row.bot_outcome = outcome;
     }
 
+    pub fn set_language(&mut self, language: Option<&str>) {
+        self.row.language = language.map(str::to_owned);
+    }
+
     /// Says that the bot owes no reply.
     pub const fn mark_answered(&mut self) {
         self.details.is_unanswered = false;

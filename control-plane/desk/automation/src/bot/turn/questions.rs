@@ -55,7 +55,10 @@ impl<'a> Decision<'a> {
                 ranking = wider;
             }
         }
-        let clear = ranking.clear(settings).filter(|topic| !self.was_sent(topic));
+        // The customer sees the title of a text in another language first, and can decline it.
+        let clear = ranking.clear(settings).filter(|topic| {
+            !self.was_sent(topic) && !self.bot.index.lacks_translation(topic, self.input.language)
+        });
         let mut candidates = self.candidates(ranking);
         // No handover waits for a model.
         if clear.is_some() || !candidates.is_empty() || self.state.misses == 0 {
@@ -71,7 +74,7 @@ impl<'a> Decision<'a> {
             candidates.retain(|other| other != topic);
             return Ok(self.serve(topic, candidates).unwrap_or_else(|| self.miss()));
         }
-        self.report_unanswered(ranking.articles().next().cloned());
+        self.report_unanswered(ranking.closest_article(settings).cloned());
         Ok(if candidates.is_empty() { self.miss() } else { self.offer(candidates) })
     }
 
@@ -128,7 +131,7 @@ impl<'a> Decision<'a> {
     fn follow(&mut self, proposal: &Proposal, ranking: &Ranking) -> Option<Action> {
         let passages = self.passages(ranking);
         let flows = self.flows_for_model();
-        let closest = ranking.articles().next().cloned();
+        let closest = ranking.closest_article(&self.bot.settings).cloned();
         match proposal.action {
             Kind::Answer => {
                 let cited = proposal.cited(&passages)?;

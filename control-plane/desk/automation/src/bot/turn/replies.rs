@@ -33,7 +33,7 @@ impl<'a> Decision<'a> {
             TopicId::Flow(name) => self.start(self.bot.index.flow(name)?, BTreeMap::new()),
             TopicId::Article(name) => {
                 let article = self.article(name)?;
-                self.answer(article, article.answer(&self.open_question()), false)
+                self.answer(article, &article.answer(&self.open_question()), false)
             }
         })
     }

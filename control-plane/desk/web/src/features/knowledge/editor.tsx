@@ -137,7 +137,7 @@ export function ArticleDialog(props: DialogProps) {
         initial={shown?.text ?? ""}
         hint={
           {
-            public: t("The help centre reads it as Markdown. The bot sends it as it is."),
+            public: t("The help centre reads it as Markdown. The bot sends plain text."),
             internal: undefined,
             reply: t("In a saved reply, {name} and {agent} are filled in."),
           }[purpose]

@@ -151,7 +151,7 @@ export function UnansweredCard({ query, limit }: UnansweredProps) {
   return (
     <Card
       title={t("Unanswered questions")}
-      note={t("Similar ones are grouped")}
+      note={t("Grouped if most words are the same")}
       class="bot-unanswered"
       tools={tools}
     >
