@@ -177,6 +177,8 @@ async fn views_have_their_conversations_and_counts(site: Site) {
     };
     assert_eq!([today(&anna, now() - DAY).await, today(&ben, now() - DAY).await], [1, 0]);
     assert_eq!(today(&anna, now() + MINUTE).await, 0);
+    anna.change(resolved, json!({ "status": "resolved", "is_spam": true })).await;
+    assert_eq!(today(&anna, now() - DAY).await, 0);
     assert_eq!(site.api.items("/v1/inbox").await.len(), 5);
     for (query, field) in [
         ("view=own", "view"),

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Item } from "voxmesh";
+import { agentsOf, outcomesOf, partsOf, waitOf } from "../src/records/calls/tickets";
 import { callInId, dueSteps } from "../src/records/tickets/older-nodes";
 import {
   type Action,
@@ -80,4 +81,32 @@ test("a step that has failed is due again", () => {
   const began = run({ type: "step began", ...step });
   assert.deepEqual(due(began, OUTBOUND), []);
   assert.deepEqual(due(reduce(began, { type: "step failed", ...step }), OUTBOUND), ["transcribe"]);
+});
+
+test("a transferred call has both agents, both outcomes and both waits", () => {
+  const answered = {
+    kind: "inbound",
+    result: "answered",
+    entered_at: 0,
+    talk_ms: 50_000,
+    hold_ms: 0,
+  };
+  const call = {
+    tickets: [
+      {
+        ...answered,
+        agent: "anna",
+        wait_ms: 16_000,
+        disposition: "Follow-up",
+        ended_by: "transfer",
+      },
+      { kind: "consultation", result: "no_answer", agent: "cleo", wait_ms: 9000 },
+      { ...answered, agent: "ben", wait_ms: 3000, disposition: "Resolved" },
+    ],
+  } as Parameters<typeof waitOf>[0];
+  assert.deepEqual(agentsOf(call), ["anna", "ben"]);
+  assert.deepEqual(outcomesOf(call), ["Follow-up", "Resolved"]);
+  assert.equal(waitOf(call), 19_000);
+  const { at, transferredBy } = partsOf(call)[2] ?? {};
+  assert.deepEqual([at, transferredBy], [66_000, "anna"]);
 });

@@ -41,8 +41,8 @@ fn the_demos_caller_is_answered_and_found_in_the_timeline_and_the_report() {
         click(&page, "Done").await?;
 
         page.click("a[href^='/contacts/']").await?;
-        has_loaded(&page, "Timeline.*Wants a refund. <x-stranger>.*Call with you.*Follow-up")
-            .await?;
+        let timeline = "Timeline.*Wants a refund. <x-stranger>.*Call with you.*Follow-up.*Duration";
+        has_loaded(&page, timeline).await?;
         inspect(&page, "desk-contact").await?;
         let contact: String = page.eval("location.pathname").await?;
         click(&page, "Call with you").await?;
@@ -75,7 +75,7 @@ async fn import_and_merge(page: &Page, contact: &str) -> Result<()> {
     go(page, contact).await?;
     shows(page, "Perhaps the same person").await?;
     page.click("table .button").await?;
-    shows(page, "Merged contacts").await?;
+    shows(page, "Merged contacts.*E-mail.*Undo the merge").await?;
     inspect(page, "desk-merged").await?;
     click(page, "Undo the merge").await?;
     shows(page, "Perhaps the same person").await

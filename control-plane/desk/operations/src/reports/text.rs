@@ -25,7 +25,7 @@ struct ChannelFigures {
     /// The kind of the channel, such as `chat`.
     medium: String,
     conversations: i64,
-    /// Closed without ever entering a queue.
+    /// Closed, or confirmed by the customer, without ever entering a queue.
     contained: i64,
     /// Of those, the customer said that the bot had helped.
     confirmed: i64,
@@ -65,8 +65,9 @@ pub(super) async fn report(
 ) -> Result<TextReport> {
     let Range { start: from, end: to } = Selection { from, to, ..Selection::default() }.period()?;
     let mut db = cx.store.snapshot().await?;
-    let channels = "SELECT channel, MAX(kind) AS medium, COUNT(*) AS conversations, COUNT(CASE WHEN queued_at IS NULL THEN closed_at END) AS contained, \
-        COUNT(CASE WHEN queued_at IS NULL AND bot_outcome = 'confirmed' THEN closed_at END) AS confirmed, \
+    let channels = "SELECT channel, MAX(kind) AS medium, COUNT(*) AS conversations, \
+        COUNT(CASE WHEN queued_at IS NULL AND (closed_at IS NOT NULL OR bot_outcome = 'confirmed') THEN 1 END) AS contained, \
+        COUNT(CASE WHEN queued_at IS NULL AND bot_outcome = 'confirmed' THEN 1 END) AS confirmed, \
         COUNT(CASE WHEN queued_at IS NULL AND COALESCE(bot_outcome, 'unconfirmed') = 'unconfirmed' THEN closed_at END) AS unconfirmed, \
         COUNT(CASE WHEN queued_at IS NULL AND bot_outcome = 'abandoned' THEN closed_at END) AS abandoned, \
         COUNT(queued_at) AS queued, \

@@ -53,7 +53,7 @@ struct OwnCounts {
     mentions: i64,
     /// The unread ones.
     notifications: i64,
-    /// This user's conversations.
+    /// This user's conversations that reports count, so neither spam nor forwards.
     resolved_today: i64,
 }
 
@@ -193,7 +193,8 @@ async fn count_own(cx: &Context, db: &mut Db, day_start: Timestamp) -> Result<Ow
          COUNT(CASE WHEN c.work_status = 'snoozed' THEN 1 END) AS snoozed, \
          (SELECT COUNT(*) FROM {unread} AND n.kind = 'mention') AS mentions, \
          (SELECT COUNT(*) FROM {unread}) AS notifications, \
-         (SELECT COUNT(*) FROM {own} AND c.state = 'closed' AND c.closed_at >= $2) AS resolved_today \
+         (SELECT COUNT(*) FROM {own} AND c.state = 'closed' AND c.closed_at >= $2 AND EXISTS (SELECT 1 FROM timing AS t \
+         WHERE t.conversation_id = c.id AND t.agent = $1 AND t.outcome = 'resolved' AND t.ended_at >= $2)) AS resolved_today \
          FROM {own} AND c.state = 'active'"
     );
     Ok(db.one(&sql, values).await?.unwrap_or_default())

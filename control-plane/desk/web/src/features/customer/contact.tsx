@@ -61,9 +61,12 @@ function Identity({ contact }: { contact: Contact }) {
   const edit = (member: Schemas["Member"]) =>
     dialog.set(<ContactDialog member={member} isMinor={contact.is_minor} onSaved={refresh} />);
   const columns = {
-    [t("Name")]: ({ profile }: Schemas["Member"]) => <bdi>{profile.name}</bdi>,
+    [t("Name")]: ({ profile }: Schemas["Member"]) => (
+      <bdi>{profile.name || t("Anonymous customer")}</bdi>
+    ),
     [t("Phone")]: ({ profile }: Schemas["Member"]) =>
       profile.phones[0] && <NumberLink number={profile.phones[0]} />,
+    [t("E-mail")]: ({ profile }: Schemas["Member"]) => profile.emails[0],
     [`#${t("Action")}`]: (member: Schemas["Member"]) => (
       <span class="row end">
         <Button onClick={() => edit(member)}>{t("Edit")}</Button>

@@ -2,15 +2,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { Button, Callout, type Children, dialog, Empty, Icon, Properties, url, useNow } from "ui";
 import { ONCE, type Query, SLOW } from "ui/query";
-import {
-  can,
-  me,
-  refreshOperations,
-  request,
-  type Schemas,
-  useQuery,
-  useUserNames,
-} from "../../platform/api";
+import { can, me, request, type Schemas, useQuery, useUserNames } from "../../platform/api";
 import { shows } from "../../platform/changes";
 import { Field, FormDialog, type Values } from "../../platform/form";
 import {
@@ -26,12 +18,15 @@ import { usePages } from "../../platform/list";
 import { Loaded } from "../../platform/page";
 import { useFallbackInterval } from "../../platform/polling";
 import { CallerListing, screeningAction, screeningReasons } from "../../records/calls/screening";
+import { agentsOf, outcomesOf } from "../../records/calls/tickets";
 import { openCaseDialog, stateOfCase } from "../../records/cases/forms";
+import { refreshContacts } from "../../records/contacts/duplicates";
 import { ContactDialog } from "../../records/contacts/list";
 import {
   type Conversation,
   customerName,
   iconOf,
+  isCall as isByPhone,
   mediumName,
 } from "../../records/conversations/names";
 import { VisitorDetails } from "../../records/conversations/visitor";
@@ -183,14 +178,14 @@ interface SummaryProps {
 
 function NameButton({ contact }: { contact: Contact }) {
   const [member] = contact.members;
-  const refresh = () =>
-    refreshOperations("GET /v1/contacts/{id}", "GET /v1/conversations/{id}", "GET /v1/inbox");
   if (!member || contact.profile.name || !can("edit_contacts")) return null;
   return (
     <Button
       kind="link"
       onClick={() =>
-        dialog.set(<ContactDialog member={member} isMinor={contact.is_minor} onSaved={refresh} />)
+        dialog.set(
+          <ContactDialog member={member} isMinor={contact.is_minor} onSaved={refreshContacts} />,
+        )
       }
     >
       {t("Add a name")}
@@ -270,7 +265,9 @@ export function Summary({ contact, note, conversation, isLead, children }: Summa
           </Button>
         )}
       </div>
-      <CallerListing key={contact.id} id={contact.id} />
+      {(!conversation || isByPhone(conversation.medium)) && (
+        <CallerListing key={contact.id} id={contact.id} />
+      )}
       {!contact.is_minor &&
         connectors.map((connector) => (
           <ConnectorCard key={connector.name} id={contact.id} connector={connector} />
@@ -280,7 +277,7 @@ export function Summary({ contact, note, conversation, isLead, children }: Summa
 }
 
 function describeCall(call: Schemas["Call"], nameOf: (id: string | null) => string) {
-  const ticket = call.tickets.at(-1);
+  const ticket = call.tickets.findLast(({ kind }) => kind !== "consultation");
   if (!ticket && call.screening_reasons && call.screening_action !== "pass")
     return { tone: "warn", title: screeningAction(call), text: screeningReasons(call) };
   if (!ticket)
@@ -292,14 +289,14 @@ function describeCall(call: Schemas["Call"], nameOf: (id: string | null) => stri
       title: resultName(ticket.result),
       text: t("After {0} in the queue {1}", duration(ticket.wait_ms), ticket.queue),
     };
-  const title =
-    ticket.agent === me.value?.user?.id
-      ? t("Call with you")
-      : t("Call with {0}", nameOf(ticket.agent));
+  const agents = agentsOf(call);
+  const title = agents.every((agent) => agent === me.value?.user?.id)
+    ? t("Call with you")
+    : t("Call with {0}", agents.map(nameOf).join(", "));
   const parts = [
-    ticket.disposition,
+    outcomesOf(call).join(", "),
     ticket.queue,
-    duration(call.tickets.reduce((sum, each) => sum + each.talk_ms + each.hold_ms, 0)),
+    call.ended_at && `${t("Duration")} ${duration(call.ended_at - call.started_at)}`,
     call.score && `${call.score}/5`,
   ];
   return { tone: "", title, text: parts.filter(Boolean).join(" · ") };

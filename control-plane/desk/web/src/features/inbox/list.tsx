@@ -229,14 +229,15 @@ function Today({ resolved }: { resolved?: number }) {
   const params = takesCalls ? { time_zone: timeZone } : null;
   const calls = useQuery("GET /v1/me/figures", params, 6 * SLOW).data;
   const handled = calls ? calls.answered + calls.outbound : 0;
-  const figures =
-    calls && handled > 0
-      ? {
-          [t("Handled today")]: handled + (resolved ?? 0),
-          [t("Handle time")]: seconds(calls.handle_time_s),
-          [t("Service level")]: percent(calls.service_level),
-        }
-      : { [t("Resolved today")]: resolved };
+  const figures = {
+    [t("Resolved by you today")]: resolved,
+    ...(calls &&
+      handled > 0 && {
+        [t("Your calls today")]: handled,
+        [t("Handle time")]: seconds(calls.handle_time_s),
+        [t("Service level of all calls")]: percent(calls.service_level),
+      }),
+  };
   return (
     <dl class="today">
       {Object.entries(figures).map(([name, value]) => (

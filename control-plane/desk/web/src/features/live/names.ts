@@ -1,4 +1,4 @@
-import { ONCE } from "ui/query";
+import { SLOW } from "ui/query";
 import { can, useLatestQuery } from "../../platform/api";
 
 /** desk returns no more names at once. */
@@ -8,6 +8,6 @@ const NAMES_MAX = 50;
 export function useContactNames(contacts: (string | undefined)[]) {
   const ids = [...new Set(contacts.filter(Boolean))].slice(0, NAMES_MAX).sort().join();
   const params = ids && can("contacts") ? { ids } : null;
-  const names = useLatestQuery("GET /v1/contact-names", params, ONCE).data?.items;
+  const names = useLatestQuery("GET /v1/contact-names", params, 3 * SLOW).data?.items;
   return (contact?: string) => names?.find(({ id }) => id === contact)?.name;
 }

@@ -3,12 +3,12 @@ import { Badge, Card, type Columns, Empty, Icon, type IconName, Status, Table, u
 import type { QueueStatus } from "voxmesh";
 import { percent, span } from "../../platform/format";
 import { t } from "../../platform/language";
-import { iconOf, mediumName } from "../../records/conversations/names";
+import { chatsName, iconOf, mediumName, VOICEMAILS } from "../../records/conversations/names";
 import { type Hour, type Line, serviceLevel, sum } from "./lines";
 
 const CHANNELS: Record<string, { title: string; icon: IconName }> = {
   voice: { title: t("Calls"), icon: "phone" },
-  chat: { title: t("Chat and messengers"), icon: "chat" },
+  chat: { title: chatsName(false), icon: "chat" },
   email: { title: t("E-mail"), icon: "mail" },
 };
 
@@ -37,7 +37,8 @@ function Trend({ hours }: { hours: Hour[] }) {
 }
 
 function ChannelCard({ channel, lines, queue }: { channel: string; lines: Line[]; queue: string }) {
-  const { title, icon } = CHANNELS[channel] ?? { title: channel, icon: "inbox" };
+  const { title: usual, icon } = CHANNELS[channel] ?? { title: channel, icon: "inbox" };
+  const title = lines.some(({ text }) => text?.channel === VOICEMAILS) ? chatsName(true) : usual;
   const hours = lines.flatMap((line) => line.hours);
   const overdue = sum(lines, (line) => line.overdue);
   const waiting = sum(lines, (line) => line.waiting);

@@ -72,7 +72,7 @@ function Calls({ filter }: { filter: Body<"POST /v1/call-searches"> }) {
     [t("Queue")]: ({ queue }) => queue || undefined,
     [t("Agent")]: ({ agent }) => nameOf(agent) || undefined,
     [t("Result")]: ({ result, duration_ms }) =>
-      result || duration_ms === null ? resultName(result) : undefined,
+      result || duration_ms === null ? resultName(result) : t("Entered no queue"),
     [t("Outcome")]: ({ disposition }) => disposition,
     [`#${t("Duration")}`]: ({ duration_ms }) =>
       duration_ms === null ? undefined : duration(duration_ms),

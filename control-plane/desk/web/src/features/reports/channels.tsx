@@ -13,7 +13,7 @@ export function useChannelNames() {
   const names = channels.map(({ name, kind }) => mediumName({ channel: name, medium: kind }));
   const nameOf = (channel: string) => {
     const name = names[channels.findIndex((one) => one.name === channel)];
-    if (!name) return channel;
+    if (!name) return mediumName({ channel, medium: "" });
     return names.filter((other) => other === name).length > 1 ? `${name} · ${channel}` : name;
   };
   return { channels: channels.map(({ name }) => name), nameOf };
@@ -81,6 +81,7 @@ export function Channels({ figures: { names, texts, bots, calls }, onChoose }: C
     [`#${t("Offered")}`]: ({ figures }) => figures?.offered ?? 0,
     [`#${t("Answered")}`]: ({ figures }) => figures?.answered ?? 0,
     [`#${t("Abandoned")}`]: ({ figures }) => figures?.abandoned ?? 0,
+    [`#${t("Resolved")}`]: ({ figures }) => figures?.text?.resolved,
     [`#${t("Service level")}`]: ({ figures }) => percent(figures?.service_level),
     [`#${t("Median first response")}`]: ({ figures }) =>
       time(figures?.text?.first_response_median_s),
@@ -89,7 +90,13 @@ export function Channels({ figures: { names, texts, bots, calls }, onChoose }: C
     [`#${t("Only the bot")}`]: ({ bot }) => bot && percent(bot.contained / bot.conversations),
   };
   return (
-    <Card title={t("All channels")} class="report-channels">
+    <Card
+      title={t("All channels")}
+      class="report-channels"
+      footer={t(
+        "Offered also counts conversations that still wait, or were resolved without a reply.",
+      )}
+    >
       <Table label={t("All channels")} rows={rows} columns={columns} />
     </Card>
   );

@@ -7,6 +7,7 @@ import { clock, DAY_MS, formatTime, startOfDay, timeZone } from "../../platform/
 import { t } from "../../platform/language";
 import { Loaded, Page } from "../../platform/page";
 import { namesById, useLabels } from "../../records/conversations/labels";
+import { chatsName, VOICEMAILS } from "../../records/conversations/names";
 import { Cases } from "./cases";
 import { BotOutcomes, Channels, useChannelFigures, useChannelNames } from "./channels";
 import { Details } from "./details";
@@ -99,9 +100,11 @@ export function ReportsPage() {
   const channelNames: Record<string, string> = {
     voice: t("Calls"),
     text: t("All conversations"),
-    chat: t("Chat and messengers"),
+    chat: chatsName(figures.names.includes(VOICEMAILS)),
     email: t("All e-mail"),
-    ...Object.fromEntries(channels.map((name) => [`text:${name}`, nameOf(name)])),
+    ...Object.fromEntries(
+      [...channels, ...figures.names].map((name) => [`text:${name}`, nameOf(name)]),
+    ),
   };
   const choosePeriod = (name: keyof typeof PERIODS) => {
     setFirst(daysAgo(PERIODS[name][0]));

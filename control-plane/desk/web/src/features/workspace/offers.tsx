@@ -11,6 +11,7 @@ import { t } from "../../platform/language";
 import { setTitle } from "../../platform/page";
 import { customerName, iconOf, mediumName } from "../../records/conversations/names";
 import {
+  campaignOf,
   conversationOf,
   customerOf,
   isCall,
@@ -62,7 +63,7 @@ function Summary(
   const { agent, item, title, details } = props;
   useNow();
   const now = agent.now();
-  const waited = t("Waited {0}", duration(now - item.entered_at));
+  const waited = !campaignOf(item) && t("Waited {0}", duration(now - item.entered_at));
   const all = [...details, item.queue, languageName(item.language), waited].filter(Boolean);
   return (
     <>

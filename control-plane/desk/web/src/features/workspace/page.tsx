@@ -23,7 +23,7 @@ import {
   isWrappingUp,
 } from "../../records/tickets/items";
 import { outageOf, stateOf } from "../../records/tickets/names";
-import { command, useAgent } from "../../records/tickets/phone";
+import { command, liveCallOf, useAgent } from "../../records/tickets/phone";
 import { PreviewBar, preview } from "../campaigns/preview";
 import { Composer, editableTicket } from "../customer/notes";
 import { CustomerPane } from "../customer/pane";
@@ -49,9 +49,12 @@ export function CallPanes() {
   // The last answered call stays on the screen, so that its note can be finished.
   const last = useRef<Item>(undefined);
   if (item && item.state !== "offered") last.current = isTestCall(item) ? undefined : item;
-  const lead = useStore(preview)?.contact_id ?? undefined;
+  const live = liveCallOf(agent);
+  const direct = live && !live.ticket && live.state !== "ringing" && !item ? live : undefined;
+  const previewed = useStore(preview)?.contact_id;
+  const lead = (!direct && previewed) || undefined;
   if (lead && !item) last.current = undefined;
-  const shown = item ?? last.current;
+  const shown = direct ? undefined : (item ?? last.current);
   const isTest = shown && isTestCall(shown);
   const id = shown && !isTest ? callIdOf(shown) : undefined;
   const { call, contact, contactId } = useCaller(id, shown ? contactOf(shown) : lead);
@@ -62,6 +65,7 @@ export function CallPanes() {
   const assistance = useAssistance(hasTranscript ? id : undefined, said);
   const isOver = !item || item.state === "wrap_up";
   const isAvailable = agent?.state?.status === "available";
+  const idleTitle = direct ? t("Call with {0}", direct.peer) : t("Workspace");
   return (
     <>
       <main
@@ -70,7 +74,7 @@ export function CallPanes() {
         tabIndex={-1}
       >
         <header class="topbar">
-          <h1 class="truncate">{shown ? titleOf(shown, name) : lead ? name : t("Workspace")}</h1>
+          <h1 class="truncate">{shown ? titleOf(shown, name) : lead ? name : idleTitle}</h1>
           <span class="push" />
           <TranscriptBadge transcript={transcript} />
           {shown && <Badge {...(item ? stateOf(item) : { tone: "idle", word: t("Ended") })} />}
@@ -111,6 +115,8 @@ export function CallPanes() {
               hasTranscript={said > 0}
             />
           </>
+        ) : direct ? (
+          <Empty icon="phone" title={t("On a direct call")} />
         ) : lead ? (
           <Empty icon="out" title={t("Read about this lead, and then call or skip it")} />
         ) : (

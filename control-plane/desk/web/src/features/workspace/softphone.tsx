@@ -53,9 +53,14 @@ const Bar = ({ agent, item, call }: { agent: Agent; item?: Item; call?: CallCont
           <span class="avatar ok">
             <Icon name="phone" />
           </span>
-          <span class="medium">
-            {call?.state === "calling" ? t("Calling {0}", call.peer) : call?.peer}
-          </span>
+          <div class="truncate" role="status">
+            <bdi class="medium">
+              {call?.state === "calling" ? t("Calling {0}", call.peer) : call?.peer}
+            </bdi>
+            {call?.state === "active" && (
+              <p class="small muted">{call.isHeld ? t("On hold") : t("On call")}</p>
+            )}
+          </div>
         </>
       )}
     </div>

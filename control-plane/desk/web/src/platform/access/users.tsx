@@ -230,7 +230,7 @@ function UserDialog({ user }: { user?: User }) {
         label={t("May call numbers that begin with")}
         name="dial"
         value={rights?.dial.join(", ")}
-        hint="+49, +1202"
+        hint={t("For example: {0}", "+49, +1202")}
       />
       <div class="stack tight">
         <Check

@@ -11,10 +11,11 @@ import { t } from "../../platform/language";
 import { Failure } from "../../platform/page";
 import { useFallbackInterval } from "../../platform/polling";
 import { routeOutput } from "../tickets/audio";
-import { isDialling } from "../tickets/items";
+import { campaignOf, isDialling } from "../tickets/items";
 import { startOf } from "../tickets/phone";
 import { ScreeningNotice, verification } from "./screening";
 import { findLine, foundWords } from "./search";
+import { agentsOf, outcomesOf, partsOf, waitOf } from "./tickets";
 import { type Transcript, UtteranceTurn } from "./transcript";
 
 const RETRY_MS = 1000;
@@ -98,17 +99,21 @@ export function CallFacts({ call, item }: { call?: Schemas["Call"]; item?: Item 
     item?.state === "active" || item?.state === "held"
       ? startOf(item) - item.entered_at
       : undefined;
-  const waitedMs = ticket?.result ? ticket.wait_ms : untilAnswer;
+  // An agent's item is one part of the call, and a past call's page shows all of them.
+  const whole = item ? undefined : call;
+  const waitedMs = whole ? waitOf(whole) : ticket?.result ? ticket.wait_ms : untilAnswer;
+  const isUnasked = item && (item.kind === "outbound" || campaignOf(item));
   const facts = {
     [t("Queue")]: item?.queue ?? ticket?.queue,
     [item?.dial ? t("Caller ID") : t("Called")]: item?.dial ? item.from : item?.to,
     [t("Began")]: !item && call && moment(call.started_at),
     [t("Caller ID check")]: verification(call),
-    [t("Waited")]: waitedMs !== undefined && item?.kind !== "outbound" && duration(waitedMs),
+    [t("Waited")]: waitedMs !== undefined && !isUnasked && duration(waitedMs),
     [t("Language")]: languageName(item?.language ?? ticket?.language),
-    [t("Agent")]: !item && nameOf(ticket?.agent ?? null),
+    [t("Agent")]:
+      whole && (agentsOf(whole).map(nameOf).join(", ") || nameOf(ticket?.agent ?? null)),
     [t("Last agent")]: lastAgent && nameOf(lastAgent),
-    [t("Outcome")]: ticket?.disposition,
+    [t("Outcome")]: whole ? outcomesOf(whole).join(", ") : ticket?.disposition,
   };
   return (
     <>
@@ -140,12 +145,21 @@ export function CallLog({
       </Step>,
     ]);
   if (call) step(call.started_at, "phone", t("The call began at {0}.", clock(call.started_at)));
-  for (const ticket of call?.tickets ?? []) {
-    const answeredAt = ticket.entered_at + ticket.wait_ms;
+  for (const { ticket, at, transferredBy } of call ? partsOf(call) : []) {
+    const answeredAt = at + ticket.wait_ms;
     if (ticket.kind === "inbound")
-      step(ticket.entered_at, "inbox", t("Entered the queue {0}.", ticket.queue));
-    if (ticket.kind === "consultation")
-      step(ticket.entered_at, "user", t("A consultation was requested."));
+      step(
+        at,
+        "inbox",
+        transferredBy
+          ? t(
+              "{0} transferred the call, which waited in the queue {1}.",
+              nameOf(transferredBy),
+              ticket.queue,
+            )
+          : t("Entered the queue {0}.", ticket.queue),
+      );
+    if (ticket.kind === "consultation") step(at, "user", t("A consultation was requested."));
     if (ticket.result === "answered") {
       const agent = nameOf(ticket.agent);
       const talk = duration(ticket.talk_ms);

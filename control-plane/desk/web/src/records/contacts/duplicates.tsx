@@ -12,6 +12,7 @@ type Contact = Schemas["ContactView"];
 export const refreshContacts = () =>
   refreshOperations(
     "GET /v1/automatic-merges",
+    "GET /v1/contact-names",
     "GET /v1/contacts/{id}",
     "GET /v1/contacts/{id}/cards/{connector}",
     "GET /v1/contacts/{id}/screening",
@@ -20,6 +21,7 @@ export const refreshContacts = () =>
     "GET /v1/contacts/{id}/timeline",
     "GET /v1/conversations/{id}",
     "GET /v1/duplicates",
+    "GET /v1/inbox",
   );
 
 export const ContactTabs = () =>

@@ -87,7 +87,7 @@ export function ContactDialog({ member, isMinor, onSaved }: EditProps) {
           label={t("Language")}
           name="language"
           value={profile?.language}
-          hint="en, zh, es-MX"
+          hint={t("For example: {0}", "en, zh, es-MX")}
         />
         <Field
           label={t("Time zone")}

@@ -207,7 +207,7 @@ export function Turn(props: TurnProps) {
           )}
           <span class="push small muted">{status && <Status {...deliveryOf(status)} />}</span>
           {time}
-          {onForward && kind !== "note" && (
+          {onForward && kind !== "note" && !message.is_deleted && (
             <Button
               kind="quiet square forward"
               icon="forward"

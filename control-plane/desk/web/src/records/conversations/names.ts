@@ -49,6 +49,8 @@ export function mediumName({ medium, channel }: Pick<Conversation, "medium" | "c
     line: "LINE",
     telegram: "Telegram",
   };
+  // This channel is not configured, so reports do not know its medium.
+  if (channel === VOICEMAILS) return t("Voicemail");
   return isSms(medium) ? "SMS" : (names[medium] ?? channel);
 }
 
@@ -82,3 +84,8 @@ export function smsSegments(text: string): number {
 
 /** The channel of the calls that the bot has answered. */
 export const CALLS_OF_BOT = ".call";
+export const VOICEMAILS = ".voicemail";
+
+/** The router's channel `chat` also carries voicemail. */
+export const chatsName = (hasVoicemail: boolean) =>
+  hasVoicemail ? t("Chat, messengers and voicemail") : t("Chat and messengers");

@@ -24,7 +24,7 @@ export function stateOf(item: Item) {
 
 export const statusOf = ({ status, reason }: { status: string; reason: string | null }) => {
   const reasons: Record<string, string> = {
-    missed: t("Missed calls"),
+    missed: t("Missed offers"),
     no_phone: t("Phone unreachable"),
     no_microphone: t("No microphone"),
     direct_call: t("On a direct call"),
