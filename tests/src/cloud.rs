@@ -137,6 +137,11 @@ impl Cloud {
         self.servers.remove(&server);
     }
 
+    /// Returns the servers that are running.
+    pub fn servers(&self) -> impl Iterator<Item = u8> {
+        self.servers.keys().copied()
+    }
+
     /// Adds a pair of addresses to the NAT.
     pub fn translate(&self, private: &str, public: &str) -> Result<()> {
         self.run(&format!(
@@ -151,6 +156,17 @@ impl Cloud {
     pub fn admit(&self, server: u8, protocol: &str, ports: &str) -> Result<()> {
         let rule = format!("ip daddr 10.0.{server}.0/24 {protocol} dport {{ {ports} }} accept");
         self.run(&format!("nft 'add rule ip cloud admitted {rule}'")).map(drop)
+    }
+
+    /// Lets the servers reach a TCP port of the test's loopback address under a name.
+    pub fn publish(&self, name: &str, port: u16) -> Result<()> {
+        self.resolve(name, "198.51.100.1")?;
+        self.run(&format!(
+            "sysctl -qw net.ipv4.conf.lan.route_localnet=1
+             nft 'insert rule ip cloud from_servers ip daddr 198.51.100.1 tcp dport {port} dnat to 127.0.0.1
+               insert rule ip cloud to_internet tcp dport {port} snat to 127.0.0.1'"
+        ))
+        .map(drop)
     }
 
     /// Sets a DNS record, which pebble notices within 5 s.

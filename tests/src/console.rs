@@ -53,6 +53,12 @@ pub async fn open_blank(browser: &Browser) -> Result<Page> {
     Ok(page)
 }
 
+/// Opens a blank tab that has its own cookies.
+pub async fn open_private(browser: &Browser) -> Result<Page> {
+    let page = browser.open_private("data:text/html,", OBSERVER).await?;
+    resize(&page, HEIGHT).await.map(|()| page)
+}
+
 async fn resize(page: &Page, height: u32) -> Result<()> {
     let size = json!({"width": WIDTH, "height": height, "deviceScaleFactor": 1, "mobile": false});
     page.command("Emulation.setDeviceMetricsOverride", size).await.map(drop)

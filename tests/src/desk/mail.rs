@@ -22,6 +22,12 @@ pub struct MailServer {
 impl MailServer {
     /// Also makes `desk` trust the server.
     pub async fn start(desk: &mut Desk) -> Result<Self> {
+        let server = Self::start_alone().await?;
+        desk.environment.push(format!("SSL_CERT_FILE={}", server.ca().display()));
+        Ok(server)
+    }
+
+    pub async fn start_alone() -> Result<Self> {
         let dir = tempfile::tempdir_in("/tmp")?;
         std::fs::set_permissions(&dir, PermissionsExt::from_mode(0o755))?;
         let script = crate::root().join("tests/tools/mail").display().to_string();
@@ -31,8 +37,12 @@ impl MailServer {
             Ok(dir.path().join("ready").exists().then_some(()))
         })
         .await?;
-        desk.environment.push(format!("SSL_CERT_FILE={}/ca.pem", dir.path().display()));
         Ok(Self { _process: process, dir })
+    }
+
+    /// Returns the root of its certificate, which is for 127.0.0.1 and mail.example.com.
+    pub fn ca(&self) -> PathBuf {
+        self.dir.path().join("ca.pem")
     }
 
     /// Returns the preset of the channel with this server, and with further keys.

@@ -87,13 +87,13 @@ fn an_administrator_routes_a_number_through_a_new_menu_without_a_shell() {
     });
 }
 
-async fn save(page: &Page, button: &str) -> Result<()> {
+pub(crate) async fn save(page: &Page, button: &str) -> Result<()> {
     click(page, button).await?;
     shows(page, "Versions").await?;
     page.wait_for("!document.querySelector('.topbar .badge')").await
 }
 
-async fn add_a_skill_and_a_queue(page: &Page) -> Result<()> {
+pub(crate) async fn add_a_skill_and_a_queue(page: &Page) -> Result<()> {
     go(page, "/settings/skills").await?;
     fill(page, "[name=skills]", "invoices").await?;
     shows(page, r"Who has them.*invoices\s+Nobody").await?;
@@ -114,7 +114,7 @@ async fn add_a_skill_and_a_queue(page: &Page) -> Result<()> {
     visit(page, "desk-queues", "/settings/queues", r"billing\s+Nobody").await
 }
 
-async fn add_hours(page: &Page) -> Result<()> {
+pub(crate) async fn add_hours(page: &Page) -> Result<()> {
     go(page, "/settings/hours").await?;
     click(page, "New opening hours").await?;
     fill(page, "select[name=time_zone]", "UTC").await?;

@@ -357,7 +357,7 @@ async fn open_a_lead(page: &Page) -> Result<()> {
     shows(page, "Customer 2.*Fibre 500").await
 }
 
-async fn finish_call(page: &Page, outcome: &str) -> Result<()> {
+pub(crate) async fn finish_call(page: &Page, outcome: &str) -> Result<()> {
     click(page, "End call").await?;
     fill(page, "main select", outcome).await?;
     click(page, "Done").await

@@ -11,7 +11,7 @@ use super::page::{click, fill, fill_toml, open, submit};
 use crate::console::pages::{inspect, load_axe, visit};
 use crate::run;
 
-pub(super) const FRAME: &str = "document.querySelector('iframe').contentDocument";
+pub(crate) const FRAME: &str = "document.querySelector('iframe').contentDocument";
 
 async fn open_widget(browser: &Browser, url: &str, language: &str) -> Result<Page> {
     let page = console::open_blank(browser).await?;
@@ -25,17 +25,17 @@ async fn open_widget(browser: &Browser, url: &str, language: &str) -> Result<Pag
     Ok(page)
 }
 
-pub(super) async fn widget_shows(page: &Page, text: &str) -> Result<()> {
+pub(crate) async fn widget_shows(page: &Page, text: &str) -> Result<()> {
     page.wait_for(&format!("{FRAME}.body.innerText.includes({})", json!(text))).await
 }
 
-pub(super) async fn type_into(page: &Page, field: &str, text: &str) -> Result<()> {
+pub(crate) async fn type_into(page: &Page, field: &str, text: &str) -> Result<()> {
     page.wait_for(&format!("({FRAME}.querySelector('{field}').focus(), true)")).await?;
     page.command("Input.insertText", json!({ "text": text })).await.map(drop)
 }
 
 /// Types with the keyboard, and waits for a text in the widget.
-pub(super) async fn write(page: &Page, text: &str, expected: &str) -> Result<()> {
+pub(crate) async fn write(page: &Page, text: &str, expected: &str) -> Result<()> {
     type_into(page, "textarea", text).await?;
     page.command("Input.dispatchKeyEvent", json!({ "type": "keyDown", "key": "Enter" })).await?;
     widget_shows(page, expected).await

@@ -13,7 +13,7 @@ use crate::console::pages::inspect;
 use crate::run;
 
 /// The sheets Totals and Customers. Of the two customers, the first is in a hidden row.
-const WORKBOOK: &[u8] = include_bytes!("filtered.xlsx");
+pub(crate) const WORKBOOK: &[u8] = include_bytes!("filtered.xlsx");
 /// 王小明 in GBK.
 const GBK_FILE: &[u8] = b"name,phone\n\xcd\xf5\xd0\xa1\xc3\xf7,+8613800138000\n";
 const WITH_TOTAL: &str = "Wer,phone\nCustomer 1,030 23125901\nSumme,2\n";

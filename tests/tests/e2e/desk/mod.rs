@@ -1,11 +1,11 @@
 //! `desk` with real nodes, browsers, databases and an ERP.
 
-mod administration;
+pub(crate) mod administration;
 mod bot_page;
 mod callbacks;
-mod campaigns;
+pub(crate) mod campaigns;
 mod channels;
-mod chat;
+pub(crate) mod chat;
 mod console;
 mod diagnosis;
 mod dialling;
@@ -16,7 +16,7 @@ mod flows;
 mod forms;
 mod help;
 mod identity;
-mod imports;
+pub(crate) mod imports;
 mod inbox;
 mod inbox_tools;
 mod lifecycle;

@@ -69,7 +69,7 @@ pub(super) async fn await_status(page: &Page, status: &str) -> Result<()> {
 }
 
 /// Opens the conversation whose row in the inbox has this text.
-pub(super) async fn open_row(page: &Page, text: &str) -> Result<()> {
+pub(crate) async fn open_row(page: &Page, text: &str) -> Result<()> {
     let row = format!(
         "[...document.querySelectorAll('.inbox a.item')].find((it) => it.innerText.includes({text:?}))"
     );
@@ -79,7 +79,7 @@ pub(super) async fn open_row(page: &Page, text: &str) -> Result<()> {
 }
 
 /// Fills in the fields of the open dialog by name, checks it, and submits it.
-pub(super) async fn submit(page: &Page, name: &str, fields: &[(&str, &str)]) -> Result<()> {
+pub(crate) async fn submit(page: &Page, name: &str, fields: &[(&str, &str)]) -> Result<()> {
     for (field, value) in fields {
         fill(page, &format!("dialog [name={field}]"), value).await?;
     }
@@ -107,7 +107,7 @@ pub(super) async fn allow_dialling(api: &Api, prefix: &str) -> Result<()> {
     api.send(&path, &body).await.map(drop)
 }
 
-pub(super) async fn choose_file(page: &Page, content: impl AsRef<[u8]>) -> Result<()> {
+pub(crate) async fn choose_file(page: &Page, content: impl AsRef<[u8]>) -> Result<()> {
     let input = "document.querySelector('dialog [type=file]')";
     let file = format!("new File([new Uint8Array({})], 'export')", json!(content.as_ref()));
     let files = format!("((all) => (all.items.add({file}), all.files))(new DataTransfer())");
@@ -127,7 +127,7 @@ pub(super) async fn cancel_file_picker(page: &Page) -> Result<()> {
 }
 
 /// Imports the chosen file once its preview allows that, and waits for the result.
-pub(super) async fn import(page: &Page, result: &str) -> Result<()> {
+pub(crate) async fn import(page: &Page, result: &str) -> Result<()> {
     let button = "document.querySelector('dialog [type=submit]:enabled')";
     page.wait_for(button).await?;
     page.run(&format!("{button}.click()")).await?;

@@ -221,7 +221,10 @@ fn a_restore_elsewhere_returns_everything_and_repeats_a_later_erasure() {
 }
 
 /// Starts moto with the bucket `backups`, and returns the variables that lead to it.
-async fn start_bucket(dir: &std::path::Path, address: &str) -> Result<(Process, String)> {
+pub(super) async fn start_bucket(
+    dir: &std::path::Path,
+    address: &str,
+) -> Result<(Process, String)> {
     let arguments = ["-m", "moto.server", "-H", address, "-p", "9000"].map(Into::into).into();
     let server = start_in(dir, "moto", &std::env::var("VOXMESH_S3")?, arguments)?;
     let create = format!("curl -sf --noproxy '*' -X PUT http://{address}:9000/backups");

@@ -56,11 +56,15 @@ pub(super) fn admit_hosts(cloud: &Cloud, server: u8) -> Result<()> {
 /// Returns the cloud with a first host, and what `up` has printed.
 pub(super) async fn first_host(more_flags: &str) -> Result<(Cloud, String)> {
     let mut cloud = Cloud::new().await?;
-    let [id, region] = boot(&mut cloud, 1)?;
+    let printed = start_first_host(&mut cloud, more_flags)?;
+    Ok((cloud, printed))
+}
+
+pub(super) fn start_first_host(cloud: &mut Cloud, more_flags: &str) -> Result<String> {
+    let [id, region] = boot(cloud, 1)?;
     cloud.resolve(NAME, "203.0.113.1")?;
     let flags = format!("--admin you@example.com --country DE --id {id} --region {region}");
-    let printed = cloud.on(1, &format!("meshctl up --name {NAME} {flags} {ACME} {more_flags}"))?;
-    Ok((cloud, printed))
+    cloud.on(1, &format!("meshctl up --name {NAME} {flags} {ACME} {more_flags}"))
 }
 
 /// Runs both commands, with the internet in the place of the pipe.

@@ -6,6 +6,7 @@ mod hosts;
 mod image;
 mod server;
 mod upgrades;
+mod week;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -21,6 +22,7 @@ use crate::desk::test_call::take_test_call;
 use crate::machine::TIMEOUT;
 
 const NUMBER: &str = "+493023125000";
+const PASSWORD: &str = "correct horse battery";
 
 /// `interrupt PLACES COMMAND…` kills the command at each line of progress that is new, until it has printed the
 /// one that `$LAST` matches. It then fails if a key that it saw on the way has changed.
@@ -49,12 +51,16 @@ pub(crate) fn link_in(printed: &str) -> Result<&str> {
     printed.split_whitespace().rfind(|word| word.contains("#login=")).context(printed.to_owned())
 }
 
+async fn set_password(page: &Page) -> Result<()> {
+    fill(page, "dialog [name=password]", PASSWORD).await?;
+    click(page, "Save").await?;
+    page.wait_for("!document.querySelector('dialog')").await
+}
+
 /// Follows a first login link, and becomes available for calls.
 pub(crate) async fn log_in(browser: &Browser, link: &str) -> Result<Page> {
     let agent = console::open(browser, link).await?;
-    fill(&agent, "dialog [name=password]", "correct horse battery").await?;
-    click(&agent, "Save").await?;
-    agent.wait_for("!document.querySelector('dialog')").await?;
+    set_password(&agent).await?;
     console::go(&agent, "/").await?;
     shows(&agent, "Connected").await?;
     click(&agent, "Start taking calls").await?;
