@@ -19,7 +19,9 @@ use serde::Serialize;
 use super::app_nodes::{self, AppKind, AppNode, MenuReference};
 use super::centres::{self, CentreFacts};
 use crate::connect::{LIST_BYTES_MAX, Mesh, Unreachable};
+use crate::host::{Layout, Settings};
 use crate::pop_state::PopState;
+use crate::recovery::status as backups;
 use crate::trunks::failover::{self, FailoverStatus};
 use crate::{status, survey};
 
@@ -50,7 +52,8 @@ pub(crate) struct Facts {
     pub(super) api_tokens: Vec<crate::api_tokens::Lifetime>,
     /// Only `meshctl doctor` collects these.
     pub(super) web: super::web::WebFacts,
-    pub(super) backup: Option<crate::recovery::status::Facts>,
+    pub(super) backup: Option<backups::Facts>,
+    pub(super) backup_risk: Option<String>,
     pub(super) browser_trunks: BTreeSet<String>,
     /// The POPs of each trunk.
     pub(super) trunks: BTreeMap<String, Vec<String>>,
@@ -74,6 +77,14 @@ pub(crate) struct Facts {
 impl Facts {
     pub(crate) fn new(seconds: u32, call: Option<String>) -> Self {
         Self { seconds, call, ..Self::default() }
+    }
+
+    /// Adds what is known about the backups of the host on which this runs.
+    pub(super) fn add_backups(&mut self, mesh: &Mesh) {
+        let Some(layout) = Layout::of(&mesh.files().ca) else { return };
+        self.backup = backups::Facts::gather(&layout);
+        let settings = Settings::load(&layout).ok().flatten();
+        self.backup_risk = settings.and_then(|settings| backups::find_risk(&layout, &settings));
     }
 
     /// Fails if a part is missing because the caller was refused.

@@ -17,7 +17,8 @@ use crate::table::{Printer, or_dash, table};
 const ROWS_MAX: usize = 12;
 
 pub(crate) async fn run(since: Since, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
-    let facts = gather(mesh, since.seconds, None).await?;
+    let mut facts = gather(mesh, since.seconds, None).await?;
+    facts.add_backups(mesh);
     let findings = rules::judge(&facts);
     let healthy = findings.is_empty() && facts.missing.is_empty();
     let verdict = match (healthy, findings.is_empty()) {
@@ -39,7 +40,7 @@ pub(crate) async fn run(since: Since, mesh: &Mesh, printer: &Printer) -> Result<
 }
 
 fn screen(facts: &Facts, findings: &[Finding]) -> String {
-    let head = ["MEMBER", "ROLE", "VERSION", "CERTIFICATE", "DISK FREE", "SYNC", "BACKUP"];
+    let head = ["MEMBER", "ROLE", "VERSION", "CERTIFICATE", "DISK FREE", "SYNC", "ARCHIVE"];
     let mut text = section(&head, facts.members.iter().map(member).collect(), ROWS_MAX);
     let mut pops: Vec<&PopStatus> = facts.pops.iter().collect();
     pops.sort_by_key(|site| !site.is_cordoned && !findings.iter().any(|one| one.node == site.name));
@@ -53,6 +54,9 @@ fn screen(facts: &Facts, findings: &[Finding]) -> String {
     let affected: BTreeSet<_> = findings.iter().filter_map(|one| one.trunk.as_ref()).collect();
     text +=
         &format!("Trunks: {}, of which {} with findings\n\n", facts.trunks.len(), affected.len());
+    if let Some(age) = facts.backup.as_ref().and_then(|it| it.last_backup_age_seconds()) {
+        text += &format!("Last backup of this host: {} ago\n\n", span(age));
+    }
     let row = |one: &Finding| {
         vec![one.code.to_owned(), place(one), one.calls_hurt.to_string(), one.sentence.clone()]
     };

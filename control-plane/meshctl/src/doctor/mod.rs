@@ -62,8 +62,7 @@ pub(crate) async fn run(args: Doctor, mesh: &Mesh, printer: &Printer) -> Result<
     let mut facts = gather(mesh, args.since.seconds, call).await?;
     facts.api_tokens = crate::api_tokens::lifetimes(mesh).await;
     facts.web = web::gather(mesh, &facts.pops).await;
-    let layout = crate::host::Layout::of(&mesh.files().ca);
-    facts.backup = layout.and_then(|layout| crate::recovery::status::Facts::gather(&layout));
+    facts.add_backups(mesh);
     facts.subject.clone_from(&args.subject);
     let Diagnosis { findings, is_whole } = diagnose(&facts)?;
     if let Some(path) = &args.bundle {

@@ -1,6 +1,7 @@
 //! The outcome of the daily backups, for their schedule and for the doctor.
 
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use jiff::{Timestamp, ZonedDateTime};
@@ -8,7 +9,7 @@ use mesh_host::diagnosis::Finding;
 use serde::{Deserialize, Serialize};
 
 use crate::doctor::span;
-use crate::host::{Layout, Settings};
+use crate::host::{Layout, Role, Settings};
 
 /// The local hour from which each day's backup is due.
 const HOUR: i8 = 3;
@@ -46,6 +47,16 @@ impl Status {
         let period = last.map(|last| last.timestamp().as_second()..=now.timestamp().as_second());
         !self.taken_at.zip(period.ok()).is_some_and(|(at, period)| period.contains(&at))
     }
+}
+
+/// Returns why the loss of this host would lose its backups too. Only the first host is expected to have any.
+pub(crate) fn find_risk(layout: &Layout, settings: &Settings) -> Option<String> {
+    let Some(backup) = &settings.backup else {
+        return settings.endpoints.is_empty().then(|| "daily backups are off".to_owned());
+    };
+    let device = |path: &Path| Some(path.metadata().ok()?.dev());
+    let is_shared = device(Path::new(&backup.to))? == device(&layout.home(Role::Control))?;
+    is_shared.then(|| format!("{} is on the same file system as the data", backup.to))
 }
 
 /// What the doctor knows about the daily backups of the host on which it runs.

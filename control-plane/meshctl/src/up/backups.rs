@@ -97,6 +97,22 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Says what `--backup-to` has arranged.
+    pub(super) fn describe_backups(&self) -> Option<String> {
+        let Host { layout, settings } = &self.host;
+        let DailyBackup { to, keep } =
+            settings.backup.as_ref().filter(|_| self.is_backup_target_given)?;
+        if let Some(risk) = recovery::status::find_risk(layout, settings) {
+            note(&format!(
+                "warning: {risk}. Mount another machine's directory there, or use s3://"
+            ));
+        }
+        Some(format!(
+            "Backups go to {to} after 03:00 each night, and the newest {keep} are kept. The first \
+             starts at once, and `meshctl health` shows the age of the last."
+        ))
+    }
+
     /// A joined host gets the public key from the first one.
     pub(super) fn write_recovery_key(&self) -> Result<()> {
         if self.host.has(Role::Signer) && self.host.settings.endpoints.is_empty() {

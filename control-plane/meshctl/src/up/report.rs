@@ -81,6 +81,9 @@ impl Run<'_> {
             text.extend((!rules.is_empty()).then(|| firewall_text(&rules) + "\n"));
             text += &self.next_steps(link.as_deref())?;
         }
+        if let Some(backups) = self.describe_backups() {
+            text = format!("{backups}\n{text}");
+        }
         let document = json!({
             "url": url, "link": link, "console_url": host.console_url(), "firewall": rules,
             "address": host.settings.address, "public": host.settings.addresses().advertised(),

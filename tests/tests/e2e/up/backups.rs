@@ -128,7 +128,11 @@ async fn back_up_and_erase(laptop: &Laptop, api: &Api) -> Result<()> {
     expect(&run(unmounted)?, &["has none of the earlier backups"])?;
     let printed = run("meshctl backup; sleep 1; meshctl backup; meshctl doctor || :")?;
     expect(&printed, &["Not in this backup:\n  recordings in s3://far/away"])?;
-    ensure!(!printed.contains("backup_") && !printed.contains("recovery.key"), "{printed}");
+    for absent in ["backup_failed", "backup_overdue", "recovery.key"] {
+        ensure!(!printed.contains(absent), "{printed}");
+    }
+    expect(&printed, &["backup_one_host", "backups is on the same file system as the data"])?;
+    expect(&run("meshctl health || :")?, &["Last backup of this host: "])?;
     assert_eq!(run("ls backups | grep -vc ^journal-")?, "2\n");
     run("! grep -rE 'PRIVATE KEY|example.com' backups")?;
     let status = format!("{DIR}/backup/status.toml");
@@ -180,6 +184,7 @@ fn a_restore_elsewhere_returns_everything_and_repeats_a_later_erasure() {
             )?;
             let (mut up, printed) = laptop.up(&format!("{flags} {HOME}/backups")).await?;
             expect(&printed, &["Copy it to two safe places", "recovery.key"])?;
+            expect(&printed, &["the newest 2 are kept", "on the same file system"])?;
             logged(up.log(), "MiB, sealed").await?;
             run(&format!("mv {DIR}/recovery.key ."))?;
             let api = api(&laptop)?;

@@ -10,7 +10,14 @@ const NAMED_MAX: usize = 10;
 
 pub(in crate::doctor) fn single_points(facts: &Facts) -> Vec<Finding> {
     let notes = [voters(facts), signer(facts), trunks(facts), centres(facts), carriers(facts)];
-    notes.into_iter().chain([desk(facts)]).flatten().chain(super::sites::notes(facts)).collect()
+    let notes = notes.into_iter().chain([desk(facts), backups(facts)]);
+    notes.flatten().chain(super::sites::notes(facts)).collect()
+}
+
+fn backups(facts: &Facts) -> Option<Finding> {
+    let sentence = "No backup would survive the loss of this host.";
+    let fix = "meshctl up --backup-to DIR|s3://BUCKET, where DIR is mounted from another machine";
+    about(Finding::new("backup_one_host", sentence, fix), Vec::from_iter(facts.backup_risk.clone()))
 }
 
 fn desk(facts: &Facts) -> Option<Finding> {
