@@ -211,8 +211,9 @@ impl Outcome {
         }
         if !countries.is_empty() {
             lines.push(format!(
-                "Agents may call {}, once you give them its prefix under Settings, Users. Emergency \
-                 numbers need a route of their own: see docs/guides/outbound-calls.md.",
+                "Added to the countries that agents may call: {}. Each user also needs the country \
+                 codes, under Settings, Users. Emergency numbers need a route of their own: see \
+                 docs/guides/outbound-calls.md.",
                 countries.join(", ")
             ));
         }

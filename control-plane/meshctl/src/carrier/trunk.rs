@@ -34,6 +34,9 @@ pub(super) struct Flags {
     /// Your credentials at the carrier, or @FILE with them
     #[arg(long, value_name = "USER:PASSWORD", requires = "carrier")]
     outbound_auth: Option<String>,
+    /// Credentials that the carrier must present for its calls, or @FILE with them
+    #[arg(long, value_name = "USER:PASSWORD", requires = "carrier")]
+    inbound_auth: Option<String>,
     /// Register with the carrier, which then sends its calls to this host
     #[arg(long, requires = "outbound_auth")]
     register: bool,
@@ -112,6 +115,7 @@ impl Flags {
             ("port", self.port.map(|port| port.to_string())),
             ("transport", self.transport.clone()),
             ("outbound_auth", self.outbound_auth.clone()),
+            ("inbound_auth", self.inbound_auth.clone()),
             ("register.on", self.register.then(|| "true".to_owned())),
         ];
         let named = named.into_iter().filter_map(|(key, value)| Some(format!("{key}={}", value?)));

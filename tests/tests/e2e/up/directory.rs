@@ -183,6 +183,8 @@ async fn connect_carriers(laptop: &Laptop) -> Result<()> {
         format!("connect --host {CARRIER} --number '030 23125000' --outbound-auth acme:secret");
     let plan = laptop.meshctl(&format!("{connect} --dry-run"))?;
     ensure!(plan.contains("meshctl trunks put carrier") && !plan.contains("secret"), "{plan}");
+    let plan = laptop.meshctl(&format!("{connect} --inbound-auth them:hidden --dry-run"))?;
+    ensure!(plan.contains("inbound_auth") && !plan.contains("hidden"), "{plan}");
     laptop.refused("trunks get carrier")?;
     expect(&laptop.meshctl(&connect)?, &["trunk carrier works", "udp:192.168.1.5:5060", NUMBER])?;
     laptop.meshctl("connect --id carrier")?;
