@@ -35,7 +35,8 @@ pub fn register(app: &mut App) {
     app.on::<ContactMarkedMinor>(reseal_all);
     app.folder(FOLDER);
     personal_data::declare(app, data::Recordings);
-    let fix = "check [recordings] in desk.toml: desk must read and write the place";
+    let fix = "check [recordings] in desk.toml, and let desk read and write the place: for a directory, \
+               setfacl -Rm u:voxmesh-desk:rwX,d:u:voxmesh-desk:rwX DIR";
     app.check("recordings", Level::Failure, fix, |desk| Box::pin(check_recordings(desk)));
 }
 
