@@ -10,6 +10,7 @@ use mesh_numbers::{Error, Format};
 use proto::control::audit_client::AuditClient;
 use proto::control::pops_client::PopsClient;
 use proto::control::{EraseRequest, Erasure, ListPopsRequest};
+use proto::identity::CHILD_SUFFIX;
 use serde::{Deserialize, Serialize};
 
 use crate::connect::{LIST_BYTES_MAX, Mesh, new_request_id};
@@ -134,7 +135,21 @@ async fn query_all(mesh: &Mesh, pops: &[(String, String)], erasure: &Erasure) ->
             Err(error) => receipt.problems.push(format!("{pop}: {error:#}")),
         }
     }
+    if dry_run {
+        subtract_children(&mut receipt.pops);
+    }
     receipt
+}
+
+/// A POP also searches the directory of its own application node, which an erasure clears only once.
+fn subtract_children(reports: &mut [Report]) {
+    let child = |it: &Report| Some((it.pop.strip_suffix(CHILD_SUFFIX)?.to_owned(), it.records));
+    for (pop, records) in Vec::from_iter(reports.iter().filter_map(child)) {
+        if let Some(parent) = reports.iter_mut().find(|it| it.pop == pop) {
+            parent.records = parent.records.saturating_sub(records);
+            parent.left = parent.records;
+        }
+    }
 }
 
 /// Waits for the report of one POP, which comes with the fingerprint.
@@ -154,8 +169,11 @@ async fn erase_at_pop(mesh: &Mesh, pop: &str, mut erasure: Erasure) -> Result<(R
 impl Receipt {
     fn words(&self) -> String {
         let done = if self.dry_run { "found" } else { "erased" };
-        let line = |Report { pop, files, records, left, .. }: &Report| {
-            format!("{pop}: {done} in {records} records; {files} files now hold {left}")
+        let line = |Report { pop, files, records, left, .. }: &Report| match self.dry_run {
+            true => format!("{pop}: found in {records} records"),
+            false => {
+                format!("{pop}: erased in {records} records; {left} are left in {files} files")
+            }
         };
         let mut lines: Vec<String> = self.pops.iter().map(line).collect();
         lines.push(format!("{done} {} recordings of {} calls", self.recordings, self.calls.len()));
@@ -166,5 +184,19 @@ impl Receipt {
         lines.extend(OUT_OF_REACH.map(|what| format!("out of reach: {what}")));
         lines.extend(self.problems.iter().map(|problem| format!("NOT COMPLETE: {problem}")));
         lines.join("\n")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dry_run_counts_the_records_of_a_pops_application_node_once() {
+        let report =
+            |(pop, records): (&str, u64)| Report { pop: pop.into(), records, ..Report::default() };
+        let mut reports = [("fra1", 14), ("fra1--apps", 8), ("sin1", 3)].map(report);
+        subtract_children(&mut reports);
+        assert_eq!(reports.map(|it| it.records), [6, 8, 3]);
     }
 }

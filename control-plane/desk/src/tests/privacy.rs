@@ -42,9 +42,11 @@ async fn an_export_has_the_contact_and_the_timeline(site: Site) {
     let id = plant(&site, 1, PHONE).await;
     let reply = site.api.ask(&format!("GET /v1/contacts/{id}/export")).await;
     let mut archive = zip::ZipArchive::new(std::io::Cursor::new(reply.bytes)).unwrap();
-    for (name, parts) in
-        [("contact.json", ["Planted", PHONE]), ("timeline.jsonl", ["refund", "support"])]
-    {
+    for (name, parts) in [
+        ("README.txt", ["contact.json", "timeline.jsonl"]),
+        ("contact.json", ["Planted", PHONE]),
+        ("timeline.jsonl", ["refund", "support"]),
+    ] {
         let mut text = String::new();
         archive.by_name(name).unwrap().read_to_string(&mut text).unwrap();
         assert!(parts.iter().all(|part| text.contains(part)), "{text}");
@@ -52,6 +54,11 @@ async fn an_export_has_the_contact_and_the_timeline(site: Site) {
     assert_eq!(
         site.api.items(&format!("/v1/audit?subject={id}")).await[0]["action"],
         "contact.export"
+    );
+    let pseudonym = site.api.ask(&format!("GET /v1/contacts/{id}")).await.ok()["pseudonym"].clone();
+    site.api.ask(&format!("POST /v1/contacts/{id}/erasure")).await.ok();
+    assert!(
+        pseudonym.is_string() && site.api.items("/v1/erasures").await[0]["pseudonym"] == pseudonym
     );
 }
 

@@ -57,6 +57,8 @@ struct Remaining {
 pub(super) struct Receipt {
     id: String,
     contact_id: ContactId,
+    /// The contact's, which is also the name of its export.
+    pseudonym: String,
     requested_by: String,
     created_at: Timestamp,
     /// Null until the recordings and the mesh's records are erased too.
@@ -399,7 +401,7 @@ async fn select(cx: &Context, condition: &str, id: &str) -> Result<Vec<Receipt>>
     for row in cx.store.all(&sql, args![id]).await? {
         let (id, contact_id, requested_by, created_at, finished_at, counts): (
             _,
-            _,
+            ContactId,
             _,
             _,
             _,
@@ -407,6 +409,7 @@ async fn select(cx: &Context, condition: &str, id: &str) -> Result<Vec<Receipt>>
         ) = row;
         receipts.push(Receipt {
             id,
+            pseudonym: cx.keys.pseudonym(&contact_id),
             contact_id,
             requested_by,
             created_at,

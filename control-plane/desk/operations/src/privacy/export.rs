@@ -29,6 +29,7 @@ pub(super) async fn download(cx: Context, Id { id }: Id<ContactId>, _: Empty) ->
 }
 
 async fn write(cx: &Context, person: &Person, mut archive: Archive) -> Result<()> {
+    archive.add("README.txt", include_bytes!("export.txt")).await?;
     for owner in personal_data::owners(&cx.app) {
         owner.export(cx, person, &mut archive).await?;
     }

@@ -50,6 +50,12 @@ export function ErasureDialog({ contact }: { contact: Schemas["ContactView"] }) 
           contactName(contact),
         )}
       </p>
+      <p class="secondary">
+        <bdi>
+          {[contact.pseudonym, ...contact.profile.phones, ...contact.profile.emails].join(", ")}
+        </bdi>
+      </p>
+      <p>{t("Your mailboxes, other systems and backups keep their own copies.")}</p>
       {others.length > 0 && (
         <p>{t("These contacts have the same e-mail address. Decide on each.")}</p>
       )}

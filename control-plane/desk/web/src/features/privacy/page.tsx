@@ -43,6 +43,7 @@ function Erasures() {
   };
   const columns: Columns<Schemas["Receipt"]> = {
     [t("Date and time")]: (receipt) => moment(receipt.created_at),
+    [t("Contact")]: ({ pseudonym }) => <span class="mono">{pseudonym}</span>,
     [t("Requested by")]: (receipt) => nameOf(receipt.requested_by),
     [t("Status")]: status,
     [`#${t("Calls")}`]: ({ erased }) => erased.calls,
