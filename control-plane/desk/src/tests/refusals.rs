@@ -46,6 +46,13 @@ async fn a_refusal_in_any_column_or_language_stops_every_campaign(site: Site) {
         ("Robinson", "x", true),
         ("Bemerkung", "bitte nicht mehr anrufen!", true),
         ("Notes", "Asked us on 12/1 not to call again", true),
+        ("Werbung erlaubt?", "nein", true),
+        ("Marketing allowed", "no", true),
+        ("Appels autorisés", "non", true),
+        ("Werbung unerwünscht", "ja", true),
+        ("Werbung unerwünscht", "nein", false),
+        ("Werbung erlaubt?", "ja", false),
+        ("Email marketing allowed", "no", false),
         ("City", "Robinson", false),
         ("Owner", "\"Robinson, Kim\"", false),
         ("Recording consent", "no", false),
@@ -75,7 +82,7 @@ async fn a_refusal_in_any_column_or_language_stops_every_campaign(site: Site) {
     }
     for campaign in ["earlier", "a"] {
         assert_eq!(site.ring(campaign, now(), Outcome::Answered).await, allowed);
-        assert_eq!(site.leads(campaign).await, ["10 done answered", "24 done no_consent"]);
+        assert_eq!(site.leads(campaign).await, ["13 done answered", "28 done no_consent"]);
     }
 }
 

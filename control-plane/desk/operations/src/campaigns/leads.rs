@@ -104,6 +104,10 @@ async fn add(cx: &Context, db: &mut Db, campaign: &str, row: &Row, place: i64) -
         Consent::Refused => {
             let sql = "UPDATE lead SET has_consent = 0, consent_at = NULL WHERE id = $1";
             db.run(sql, args![&id]).await?;
+            // The rules would end it only within its calling hours.
+            let sql = "UPDATE lead SET result = 'no_consent', ready_at = NULL, due_at = NULL, agent = NULL \
+                WHERE id = $1 AND due_at IS NOT NULL";
+            db.run(sql, args![&id]).await?;
         }
         Consent::Given(at) => {
             let sql = "UPDATE lead SET has_consent = 1, consent_at = COALESCE($2, consent_at) WHERE id = $1";

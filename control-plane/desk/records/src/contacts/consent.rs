@@ -25,6 +25,17 @@ static PERMISSION: Vocabulary = Vocabulary::new(
     "oktocall maycall cancall allowcall callallowed callsallowed callable permissiontocall \
      callpermission contactable oktocontact anruferlaubt anruferlaubnis",
 );
+/// With [`ALLOWED`] or [`FORBIDDEN`], these make a heading such as "Marketing allowed".
+static OUTREACH: Vocabulary = Vocabulary::new(
+    "marketing advertis werbung werbe publicid publicité pubblicità contact kontakt",
+);
+static ALLOWED: Vocabulary = Vocabulary::new(
+    "allow permit permission erlaub erwünscht gewünscht autoris autoriz toegestaan",
+);
+static FORBIDDEN: Vocabulary = Vocabulary::new(
+    "notallow disallow notpermit forbidden nichterlaub unerwünscht nichterwünscht nichtgewünscht verbot \
+     nopermit noautoriz nonautori nãoautoriz nãopermit niettoegestaan",
+);
 /// These refuse as a value in any column, and in a heading.
 static DO_NOT_CALL: Vocabulary = Vocabulary::new(
     "donotcall dontcall donotphone donotcontact dontcontact nichtanrufen keineanrufe nichtkontaktieren \
@@ -127,16 +138,21 @@ impl Topic {
             words(&both_ways, false).iter().any(|word| ABBREVIATIONS.has(word))
         };
         let names_calls = CALLS.occurs_in(&key);
+        let names_outreach = names_calls || OUTREACH.occurs_in(&key);
         if OTHER_SUBJECTS.occurs_in(&key) || (OTHER_CHANNELS.occurs_in(&key) && !names_calls) {
             Self::Unrelated
         } else if DO_NOT_CALL.occurs_in(&key)
             || OPT_OUT.occurs_in(&key)
             || OPT_OUT_HEADINGS.occurs_in(&key)
             || (is_consent && WITHDRAWAL.occurs_in(&key))
+            || (names_outreach && FORBIDDEN.occurs_in(&key))
             || is_abbreviated()
         {
             Self::Refusal
-        } else if is_consent || PERMISSION.occurs_in(&key) {
+        } else if is_consent
+            || PERMISSION.occurs_in(&key)
+            || (names_outreach && ALLOWED.occurs_in(&key))
+        {
             Self::Consent
         } else {
             Self::General

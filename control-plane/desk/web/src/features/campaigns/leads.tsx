@@ -87,7 +87,7 @@ export function LeadList({ id, leads }: Props) {
     [t("Status")]: status,
     [`#${t("Attempts")}`]: ({ attempts }) => attempts,
     [t("Result")]: result,
-    [t("Next attempt")]: ({ next_attempt_at }) => next_attempt_at && nearMoment(next_attempt_at),
+    [t("Not before")]: ({ next_attempt_at }) => next_attempt_at && nearMoment(next_attempt_at),
   };
   const options = { "": t("Any status"), ...NAMES };
   return (

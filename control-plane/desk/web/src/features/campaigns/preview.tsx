@@ -1,6 +1,7 @@
 // The lead that an agent looks at before its call.
-import { Button, Store } from "ui";
-import { useAction } from "ui/query";
+import { useState } from "preact/hooks";
+import { Button, Callout, Store } from "ui";
+import { sleep, useAction } from "ui/query";
 import { onUserChange, request, useQuery } from "../../platform/api";
 import { t } from "../../platform/language";
 import { Failure } from "../../platform/page";
@@ -11,25 +12,38 @@ export const preview = new Store<
 >(undefined);
 onUserChange(() => preview.set(undefined));
 
+/** The dialler withdraws a call that it cannot offer to the agent within 4 s. */
+const OFFER_TIMEOUT_MS = 6_000;
+
+/** It is shown only while the agent has no call. */
 export function PreviewBar() {
+  const [isUndialled, setUndialled] = useState(false);
   const campaigns = useQuery("GET /v1/me/campaigns", {}).data?.items ?? [];
   const action = useAction();
   const { campaign, lead } = preview.value ?? {};
   const reserve = (id: string, skip: boolean) =>
-    action.run(async () =>
+    action.run(async () => {
+      setUndialled(false);
       preview.set({
         campaign: id,
         ...(await request("POST /v1/campaigns/{id}/preview", { id }, { skip })),
-      }),
-    );
+      });
+    });
   const call = (id: string) =>
-    action.run(() =>
-      request("POST /v1/leads/{id}/call", { id }).finally(() => preview.set(undefined)),
-    );
+    action.run(async () => {
+      await request("POST /v1/leads/{id}/call", { id }).finally(() => preview.set(undefined));
+      await sleep(OFFER_TIMEOUT_MS);
+      setUndialled(true);
+    });
   if (campaigns.length === 0) return null;
   return (
     <div class="alerts">
       <Failure error={action.error} />
+      {isUndialled && (
+        <Callout tone="warn">
+          {t("The lead was not called. Finish your open chats and offers, and try again.")}
+        </Callout>
+      )}
       <div class="row end">
         {lead === null && <span class="muted">{t("No lead may be called now.")}</span>}
         {campaign && lead ? (
@@ -48,7 +62,13 @@ export function PreviewBar() {
           </>
         ) : (
           campaigns.map(({ id }) => (
-            <Button key={id} kind="large" icon="out" onClick={() => reserve(id, false)}>
+            <Button
+              key={id}
+              kind="large"
+              icon="out"
+              disabled={action.isBusy}
+              onClick={() => reserve(id, false)}
+            >
               {t("Next lead of {0}", id)}
             </Button>
           ))
