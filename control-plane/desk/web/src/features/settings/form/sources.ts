@@ -85,7 +85,12 @@ export function useOptions(source: Source | undefined): Record<string, string> |
 /** Returns the URLs at which desk takes what the steps of a menu send. */
 export function useReceivers() {
   const base = `${useTelephony().data?.hook_url}/mesh`;
-  return { voicemail: `${base}/voicemail`, callback: `${base}/callback`, survey: `${base}/survey` };
+  return {
+    lookup: `${base}/lookup`,
+    voicemail: `${base}/voicemail`,
+    callback: `${base}/callback`,
+    survey: `${base}/survey`,
+  };
 }
 
 /** Returns the queue that new objects begin with. */
@@ -99,5 +104,6 @@ export function useSite(): Site {
   const first = useFirstQueue();
   const [calendar] = Object.keys(useOptions("calendar") ?? {});
   const queues = [...new Set([first, ...Object.keys(useOptions("queue") ?? {})])];
-  return { queues, calendar, voicemail: `${useReceivers().voicemail}?queue=${first}` };
+  const { lookup, voicemail } = useReceivers();
+  return { queues, calendar, lookup, voicemail: `${voicemail}?queue=${first}` };
 }

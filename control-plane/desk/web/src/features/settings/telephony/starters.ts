@@ -87,6 +87,8 @@ export interface Site {
   queues: string[];
   calendar?: string;
   voicemail: string;
+  /** Where the menu asks for a caller's priority, language and contact. */
+  lookup?: string;
 }
 
 const keysTo = (steps: string[]) =>
@@ -95,7 +97,7 @@ const keysTo = (steps: string[]) =>
 /** It asks for the language, checks the hours and asks for the queue, wherever there is a choice. */
 export function starterMenu(
   languages: string[],
-  { queues: all, calendar, voicemail }: Site,
+  { queues: all, calendar, voicemail, lookup }: Site,
 ): Values {
   const queues = all.slice(0, KEYS_MAX);
   const say = (textOf: (words: (typeof WORDS)[string], index: number, tag: string) => string) =>
@@ -145,7 +147,7 @@ export function starterMenu(
   };
   // Nothing leads to the first step.
   const [first = ""] = Object.keys(steps);
-  return { languages, steps: { start: steps[first], ...withKey(steps, first, undefined) } };
+  return { languages, lookup, steps: { start: steps[first], ...withKey(steps, first, undefined) } };
 }
 
 const canonical = (value: Json): string =>

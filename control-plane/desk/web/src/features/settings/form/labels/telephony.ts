@@ -83,7 +83,7 @@ export const TELEPHONY: Specs = {
   holidays: { label: "Holidays", control: "days" },
   closed: { label: "When closed, go to", source: "step" },
   "menu.steps.wait": { label: "While waiting, repeat", source: "step", empty: "Hold music" },
-  record: "Record the calls",
+  record: { label: "Record the calls", hint: "Your operator must set up a recording store first." },
   after: { label: "After the conversation, go to", source: "step", empty: "Hang up" },
   redirect: {
     label: "URL of the voice app",
