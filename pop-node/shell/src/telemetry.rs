@@ -93,7 +93,7 @@ table! {
     SIGN_RATIO = Gauge "pop_sign_ratio" Count "A health signal as a multiple of its limit {sign}";
     HALVES_GUARDED = Gauge "pop_guarded_halves" Count
         "Call legs of other POPs for which this POP is a standby";
-    CAPSULE_BYTES = Gauge "pop_guarded_bytes" Bytes "Their capsules";
+    CAPSULE_BYTES = Gauge "pop_guarded_bytes" Bytes "Size of the checkpoints that this POP holds as a standby";
     HALVES_UNGUARDED = Gauge "pop_unguarded_halves" Count
         "Answered call legs without a current checkpoint on a standby POP";
     TAKEOVER_MAX = Gauge "pop_takeover_max_seconds" Seconds
@@ -353,23 +353,23 @@ table! {
         "Deliveries that failed and will be tried again {outbox}";
     OUTBOX_DROPPED = Counter "pop_outbox_dropped_total" Count
         "Events that will never be delivered {outbox, reason}";
-    APP_INFO = Gauge "pop_app_info" Count "Always 1 on a node that runs programs {node, region, version}";
+    APP_INFO = Gauge "pop_app_info" Count "Always 1 on an application node {node, region, version}";
     APPS_WITHOUT_NODE = Gauge "pop_apps_without_node" Count "Apps and menus in the mesh while no application node is running, else 0";
     APP_RESTARTS = Counter "pop_app_restarts_total" Count
-        "Restarts of this POP's child process for programs";
-    APP_PROGRAMS = Gauge "pop_app_programs" Count "Calls whose program runs at this node";
+        "Restarts of this POP's child process for voice apps";
+    APP_PROGRAMS = Gauge "pop_app_programs" Count "Calls whose app or menu runs at this node";
     APP_ROOMS = Gauge "pop_app_rooms" Count
         "Conferences, and calls with guests, whose audio this node mixes";
     APP_ROOM_MOVES = Counter "pop_app_room_moves_total" Count
         "Calls that this node sent on to the node of their room";
-    APP_STARTED = Counter "pop_app_started_total" Count "Programs that began at this node";
+    APP_STARTED = Counter "pop_app_started_total" Count "Calls whose app or menu began at this node";
     APP_RESUMED = Counter "pop_app_resumed_total" Count
-        "Programs that resumed at this node after their node or their POP changed";
+        "Calls whose app or menu resumed at this node after their node or their POP changed";
     APP_REFUSED = Counter "pop_app_refused_total" Count
         "Calls, taps and messages that this node rejected {reason}";
     APP_WEBHOOK = Buckets "pop_app_webhook_seconds_bucket" Seconds
         "Time until an app answered with a document, or failed to";
-    APP_VERB_ERRORS = Counter "pop_app_verb_errors_total" Count "Steps of programs that failed {reason}";
+    APP_VERB_ERRORS = Counter "pop_app_verb_errors_total" Count "Steps of apps and menus that failed {reason}";
     APP_IGNORED = Counter "pop_app_ignored_attributes_total" Count
         "Unsupported attributes in documents that were safely ignored";
     APP_SKIPPED = Counter "pop_app_skipped_frames_total" Count

@@ -46,7 +46,7 @@ impl Verb {
                 match heading {
                     _ if ["help", "-h, --help"].contains(&written) => {}
                     _ if heading.to_lowercase().ends_with("commands") => verbs.push(entry),
-                    _ if heading.starts_with("Example") => {}
+                    _ if heading.starts_with("Example") || heading.starts_with("with ") => {}
                     _ if line.starts_with(['-', '<', '[']) => flags.push(entry),
                     _ => {}
                 }

@@ -28,7 +28,7 @@ const AROUND_MS: u64 = 60_000;
                         meshctl calls find --failed --since 10m"
 )]
 pub(crate) struct Find {
-    /// A number (at least its last five digits), SIP Call-ID, call id, or a time such as 14:05 (UTC) or
+    /// A number (at least its last five digits), SIP Call-ID, call id, is:moved, parent:ID, or a time such as 14:05 (UTC) or
     /// 2027-01-31T14:05+01:00 [default: any call]
     #[arg(value_name = "NUMBER|SIP-CALL-ID|TIME")]
     what: Option<String>,

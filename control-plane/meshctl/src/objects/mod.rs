@@ -43,7 +43,7 @@ pub(crate) struct Objects {
 
 #[derive(Subcommand)]
 enum Verb {
-    /// Create or replace one from a file
+    /// Create or replace an object from a file
     Put {
         /// TOML or JSON file as `get` prints it, or - for standard input; an etag in it is ignored
         #[arg(value_name = "FILE", required_unless_present = "file")]
@@ -60,14 +60,14 @@ enum Verb {
         #[command(flatten)]
         write: Write,
     },
-    /// Print one in the format that `put` accepts
+    /// Print an object in the format that `put` accepts
     Get {
         #[command(flatten)]
         name: Name,
         #[command(flatten)]
         read: Read,
     },
-    /// List them
+    /// List the objects
     List {
         /// Only those of this tenant
         #[arg(long)]
@@ -77,7 +77,7 @@ enum Verb {
         #[command(flatten)]
         read: Read,
     },
-    /// Delete one that nothing refers to
+    /// Delete an object that nothing refers to
     Delete {
         #[command(flatten)]
         name: Name,

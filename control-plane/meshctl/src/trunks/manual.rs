@@ -70,7 +70,7 @@ mod tests {
 # Trunk options
 
 Every key of `meshctl trunks put --set` and `meshctl trunks set`; [carriers](../guides/carriers.md#changing-a-trunk) says how they
-are written. Of several values the first is the default; a number that is 0 has its default.
+are written. Where the values are listed, the first is the default. Set a number to 0 to get its default.
 ";
 
     fn table(title: &str, help: &str, entries: impl Iterator<Item = Entry>) -> String {

@@ -237,7 +237,7 @@ fn check_unchanged(old: &Settings, new: &Settings, has_desk: bool) -> Result<()>
         (
             "--country",
             old.country == new.country,
-            "set it in the workspace, under Settings, Workspace",
+            "set it in the workspace, under Settings, General",
         ),
         (
             "--port desk",

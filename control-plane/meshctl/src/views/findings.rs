@@ -48,7 +48,7 @@ pub(super) struct Findings {
     /// The worst 200, worst first.
     findings: Vec<Finding>,
     total: usize,
-    /// Each code's section of the troubleshooting guide, in Markdown.
+    /// Each code's section of docs/reference/findings.md, in Markdown.
     runbooks: BTreeMap<&'static str, &'static str>,
     missing: Vec<Missing>,
 }

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// Each code has a heading in docs/guides/troubleshooting.md.
+    /// Each code has a heading in docs/reference/findings.md.
     pub code: &'static str,
     /// A POP, an application node or `control-ID`; empty for the mesh as a whole.
     pub node: String,
