@@ -310,6 +310,14 @@ async fn unanswered_questions_are_grouped_and_go_with_their_conversation(site: S
     let ids = supervisor.items("/v1/bot/unanswered").await[0]["message_ids"].take();
     supervisor.send("POST /v1/bot/dismissals", json!({ "message_ids": ids })).await.ok();
     assert_eq!(listed().await, json!([[texts[0], 1]]));
+
+    desk_platform::advance_clock(desk_platform::SECOND);
+    for name in ["pupils/en", "students/en"] {
+        site.article(name, "Student discount", "Student discount: ten percent.", "public").await;
+    }
+    assert_eq!(supervisor.items("/v1/bot/unanswered").await[0]["closest"]["name"], "pupils");
+    site.api.ask("DELETE /v1/articles/pupils/en").await.ok();
+    assert_eq!(listed().await, json!([]));
 }
 
 async fn the_report_tells_confirmed_from_abandoned(site: Site) {
@@ -329,13 +337,18 @@ async fn the_report_tells_confirmed_from_abandoned(site: Site) {
             site.run_jobs(now()).await;
         }
     }
+    let figures = async || {
+        let path = format!("/v1/text-report?from={}&to={}", now() - DAY, now());
+        let report = site.api.get(&path).await;
+        ["conversations", "contained", "confirmed", "unconfirmed", "abandoned", "queued"]
+            .map(|key| report["channels"][0][key].clone())
+    };
+    assert_eq!(figures().await, [5, 1, 1, 0, 0, 1]);
     handle_deadlines(&site.desk, now() + HOUR).await.unwrap();
     // As 0.3.0 leaves it.
     let id = site.rows("conversation").await[2]["id"].as_str().unwrap().to_owned();
     site.sql(&format!("UPDATE conversation SET bot_outcome = NULL WHERE id = '{id}'")).await;
-    let report = site.api.get(&format!("/v1/text-report?from={}&to={}", now() - DAY, now())).await;
-    let keys = ["conversations", "contained", "confirmed", "unconfirmed", "abandoned", "queued"];
-    assert_eq!(keys.map(|key| &report["channels"][0][key]), [5, 4, 1, 2, 1, 1]);
+    assert_eq!(figures().await, [5, 4, 1, 2, 1, 1]);
 }
 
 #[tokio::test]

@@ -142,6 +142,7 @@ async fn track_an_order(visitor: &Page) -> Result<()> {
     widget_shows(visitor, "Did this help?").await?;
     write(visitor, "Where is my order EX-10482?", "And the postcode").await?;
     write(visitor, "10115", "Order EX-10482: shipped. https://").await?;
+    visitor.wait_for(&format!("{FRAME}.querySelector('.past li')?.innerText === 'Yes'")).await?;
     load_axe(visitor).await?;
     inspect(visitor, "widget-order").await
 }
