@@ -87,7 +87,9 @@ pub(super) async fn restore_on_an_empty_host(company: &mut Company) -> Result<()
     let printed = cloud.on(4, &format!("{s3} meshctl restore {flags}"))?;
     expect(&printed, &["Restored the host", "Voxmesh is running", "hosts remove iad1"])?;
     // Erasures stay incomplete while the mesh lists the lost hosts.
-    cloud.on(4, "meshctl hosts remove iad1; meshctl hosts remove sin1")?;
+    for host in ["iad1", "sin1"] {
+        until(|| cloud.on(4, &format!("meshctl hosts remove {host}"))).await?;
+    }
     expect(&cloud.on(4, &format!("cat {CDRS}*"))?, &[CUSTOMER])
 }
 
