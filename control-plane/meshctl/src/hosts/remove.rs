@@ -16,8 +16,8 @@ pub(super) async fn run(id: &str, mesh: &Mesh, printer: &Printer) -> Result<()> 
     let host = inventory.find(id);
     ensure!(
         host.is_none_or(|host| host.is_expired && !host.is_alive),
-        "{id} is running, or was a moment ago: run `meshctl pops drain {id}`, shut the host down, \
-         and try again in a minute"
+        "{id} is running, or was a moment ago or in a backup that was just restored: try again in a \
+         minute. If it runs, first run `meshctl pops drain {id}` and shut the host down"
     );
     let all = script.read("trunks list --all").await?;
     let members = host.into_iter().flat_map(|host| &host.members).map(String::as_str);

@@ -412,7 +412,7 @@ impl Restore {
             text += &super::list_left_out(left_out);
             for pop in other_pops {
                 text += &format!(
-                    "\nTo use {pop} again, reinstall it, run `meshctl hosts remove {pop}` and add it as a new host. With its old data, it would revive the old mesh."
+                    "\nIn a minute, run `meshctl hosts remove {pop}`: until then, no erasure completes. To use {pop} again, reinstall it and add it as a new host. With its old data, it would revive the old mesh."
                 );
             }
         }

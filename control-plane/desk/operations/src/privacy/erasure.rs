@@ -356,8 +356,9 @@ async fn erase_outside(
                 jobs::save(desk, id, job).await?;
                 if !incomplete_at.is_empty() {
                     let members = incomplete_at.join(", ");
-                    outcome =
-                        Err(anyhow!("the mesh could not erase at {members}: see meshctl doctor"));
+                    outcome = Err(anyhow!(
+                        "the mesh could not erase at {members}: see meshctl doctor, and remove hosts that are gone with meshctl hosts remove"
+                    ));
                 }
             }
             Err(error) if error.is::<Permanent>() => counts.problem = Some(format!("{error:#}")),
