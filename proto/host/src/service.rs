@@ -297,3 +297,13 @@ pub fn without_trace<T>(dir: &Path, probe: impl FnOnce() -> T) -> T {
     }
     outcome
 }
+
+/// Returns the variables of a unit's `EnvironmentFile`.
+pub fn parse_environment(text: &str) -> Vec<(String, String)> {
+    let lines = text.lines().filter(|line| !line.starts_with(['#', ';']));
+    let pairs = lines.filter_map(|line| line.split_once('='));
+    pairs
+        .filter(|(key, _)| !key.trim().is_empty())
+        .map(|(key, value)| (key.trim().into(), value.trim().trim_matches(['"', '\'']).into()))
+        .collect()
+}

@@ -30,6 +30,8 @@ use desk_records::table;
 /// The actor of commands in the audit log.
 const ACTOR: &str = "command";
 
+const SERVICE_CONFIG: &str = "/var/lib/voxmesh-desk/desk.toml";
+
 /// The agents' workspace of Voxmesh: calls, conversations, cases, customers and reports
 #[derive(Parser)]
 #[command(
@@ -44,7 +46,7 @@ struct Cli {
         short,
         global = true,
         value_name = "FILE",
-        default_value = "/var/lib/voxmesh-desk/desk.toml"
+        default_value = SERVICE_CONFIG
     )]
     config: PathBuf,
     #[command(subcommand)]
@@ -171,6 +173,9 @@ fn parse_quarter(text: &str) -> Result<std::ops::Range<Timestamp>, &'static str>
 
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
+    if cli.config == Path::new(SERVICE_CONFIG) {
+        owner::take_service_environment();
+    }
     // A file that is missing is a mistake in the command, and no finding.
     let is_check = matches!(cli.command, Command::Check) && cli.config.exists();
     // Root must not write where desk's user can place links.

@@ -1,12 +1,25 @@
 //! Commands that root runs for the service's user, who is the owner of the configuration's directory.
 
 use std::os::unix::fs::{MetadataExt as _, lchown};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
+use mesh_host::service::{CONFIG_DIR, parse_environment};
 use rustix::process::{Gid, Uid};
 use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
+
+/// Starts this command again with those of the service's variables that it lacks, such as the database's password.
+pub(super) fn take_service_environment() {
+    let text = mesh_host::text::read(&Path::new(CONFIG_DIR).join("desk.env")).unwrap_or_default();
+    let mut missing = parse_environment(&text);
+    missing.retain(|(name, _)| std::env::var_os(name).is_none());
+    if let (false, Ok(program)) = (missing.is_empty(), std::env::current_exe()) {
+        let error = Command::new(program).args(std::env::args_os().skip(1)).envs(missing).exec();
+        eprintln!("desk: the variables of desk.env cannot be set: {error}");
+    }
+}
 
 fn directory(config: &Path) -> Result<PathBuf> {
     Ok(std::path::absolute(config)?.parent().map(Path::to_owned).unwrap_or_default())

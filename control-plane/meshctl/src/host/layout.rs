@@ -99,11 +99,7 @@ impl Layout {
 
     pub(crate) fn read_environment(file: &Path) -> Result<Vec<(String, String)>> {
         let text = if file.exists() { text::read(file)? } else { String::new() };
-        let lines = text.lines().filter(|line| !line.starts_with(['#', ';']));
-        let pairs = lines.filter_map(|line| line.split_once('='));
-        Ok(pairs
-            .map(|(key, value)| (key.trim().into(), value.trim().trim_matches(['"', '\'']).into()))
-            .collect())
+        Ok(mesh_host::service::parse_environment(&text))
     }
 
     /// Returns a node's paths as `join` and `setup` have them.

@@ -407,7 +407,9 @@ impl Restore {
     fn report(&self, backup: &Verified, host: &Host, next: &str, printer: &Printer) -> Result<()> {
         let Manifest { taken_at, other_pops, left_out, .. } = &backup.manifest;
         let what = if self.only.is_some() { "desk" } else { "the host" };
-        let mut text = format!("Restored {what} as it was at {taken_at}. Users must log in again.");
+        let mut text = format!(
+            "Restored {what} as it was at {taken_at}. Users of a restored database must log in again."
+        );
         if self.only.is_none() {
             text += &super::list_left_out(left_out);
             for pop in other_pops {
@@ -421,7 +423,8 @@ impl Restore {
                 "\nThis host takes no daily backups: turn them on with `meshctl up --backup-to`.";
         }
         if host.settings.has_dns_name() {
-            let name = &host.settings.name;
+            let own = host.settings.host_name.iter().map(|own| format!(" or {own}"));
+            let name = format!("{}{}", host.settings.name, String::from_iter(own));
             text += &format!(
                 "\nIf {name} does not lead here yet, change its DNS record and run `meshctl up`."
             );

@@ -49,6 +49,7 @@ pub(super) async fn move_to_postgresql(company: &Company) -> Result<()> {
     cloud.run("curl -fsS -X PUT http://198.51.100.1:9000/desk")?;
     let url = format!("postgres://desk@db.example.com:{}/desk", database.port);
     cloud.on(1, &format!("{s3} meshctl up --database {url} --files s3://desk/eu"))?;
+    cloud.on(1, "desk check | grep '^ok  *files: s3://'")?;
     cloud.on(1, &format!("meshctl up --host-name fra1.{NAME}"))?;
     for server in [2, 3] {
         expect(&add(cloud, 1, server, "--desk")?, &["proxy, desk."])?;
