@@ -47,7 +47,7 @@ pub fn has_tone(frame: impl Iterator<Item = i16>, hz: u16) -> bool {
     tone_amplitude(frame, hz) >= AMPLITUDE / 3.0
 }
 
-/// Measures a tone in 20 ms at 8 kHz. The edge of a tone 200 Hz away adds up to a tenth of that tone's amplitude.
+/// Measures a tone in 20 ms at 8 kHz. A break in a tone 200 Hz away adds up to a fifth of that tone's amplitude.
 pub fn tone_amplitude(frame: impl Iterator<Item = i16>, hz: u16) -> f32 {
     let (mut real, mut imaginary) = (0.0_f32, 0.0);
     for (n, sample) in frame.enumerate() {

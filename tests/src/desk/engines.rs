@@ -25,8 +25,8 @@ pub const SUMMARY: &str = "The customer asked about a parcel.";
 /// Downloads of the models are included.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 const AMPLITUDE: f32 = 4_000.0;
-/// Above what the start or end of a neighbouring line's tone causes in the middle of a frame.
-const AMPLITUDE_MIN: f32 = AMPLITUDE / 8.0;
+/// Above what a neighbouring line's tone causes where it begins, ends or skips samples in the middle of a frame.
+const AMPLITUDE_MIN: f32 = AMPLITUDE / 4.0;
 
 /// The first line is what the engine hears in any other speech.
 #[derive(Clone, Copy)]

@@ -397,12 +397,15 @@ fn long_a_spanish_caller_and_an_english_agent_converse_through_real_engines() {
 }
 
 #[test]
-fn no_line_of_the_script_is_taken_for_another_wherever_it_begins_in_a_frame() -> Result<()> {
+fn no_line_of_the_script_is_taken_for_another_wherever_it_begins_or_skips_in_a_frame() -> Result<()>
+{
     for offset in 0..160 {
-        let samples = [vec![0; offset], SCRIPT.sound(THANKS)?, vec![0; 160]].concat();
+        let mut samples = [vec![0; offset], SCRIPT.sound(THANKS)?, vec![0; 160]].concat();
+        // A recorder skips samples when it catches up. These 40 reverse the phase.
+        samples.drain(4_000 + offset..4_040 + offset);
         let counts =
-            [SECOND_HALF, THANKS, QUESTION].map(|line| SCRIPT.count(line, &samples).min(49));
-        assert_eq!(counts, [0, 49, 0], "after {offset} samples");
+            [SECOND_HALF, THANKS, QUESTION].map(|line| SCRIPT.count(line, &samples).min(45));
+        assert_eq!(counts, [0, 45, 0], "after {offset} samples");
     }
     Ok(())
 }
