@@ -54,6 +54,9 @@ impl Half {
             self.sent_report = Some(sent_report);
             self.send_far(Kind::Leg(write(&report, now)), resources);
         }
+        if let Some(sequence) = report.sequence {
+            self.leg.media.sequence.correct(sequence, now);
+        }
         self.leg.measured.note_report(report);
     }
 
@@ -125,6 +128,7 @@ fn read(bytes: &[u8], received: Instant) -> Option<QualityReport> {
         codec: codec.and_then(|codec| Codec::try_from(codec).ok()),
         received: report.received,
         sent: report.sent,
+        sequence: None,
         lost: report.lost,
         late: report.late,
         burst_ratio: report.burst_ratio,

@@ -47,6 +47,7 @@ mod report;
 mod retime;
 mod ringback;
 mod secure;
+mod sequence;
 mod shared;
 mod tap;
 #[cfg(test)]
@@ -75,6 +76,7 @@ pub use overlay::PathCounts;
 pub use params::{Direction, Format, Lane, LegParams, MediaPeer, Stream, TelephoneEvent};
 pub use probe::ProbeResult;
 pub use quality_report::{EndToEndReport, MediaFault, QualityReport, StreamReport};
+pub use sequence::SequenceEstimate;
 pub use tap::{Age, Tap, TapAudio, Track};
 pub use timeline::Timeline;
 pub use types::{MediaCommand, MediaConfig, MediaEvent, MediaTransmit, Received, Verdict};
@@ -221,6 +223,11 @@ impl Media {
                     if self.shares_port && known.browser.is_none() {
                         self.expect_on_shared_port(*leg, params, now);
                     }
+                }
+            }
+            MediaCommand::SetSequence { leg, estimate } => {
+                if let Some(leg) = self.legs.get_mut(leg) {
+                    leg.next_sequence = Some(*estimate);
                 }
             }
             MediaCommand::SetBrowser { leg, params } => self.set_browser(*leg, params, now),

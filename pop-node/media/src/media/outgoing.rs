@@ -1,10 +1,11 @@
 //! An RTP stream we send: one SSRC whose sequence numbers and timestamps go on without a break,
 //! whatever feeds it (relayed packets of changing sources, a transcoder, telephone events).
-//! Only another clock rate or another SRTP key begins another SSRC, and for a browser nothing does.
+//! Only another clock rate, another SRTP key or a move begins another SSRC, and for a browser nothing does.
 
 use proto::time::Instant;
 
 use super::retime::{Retimer, TimedEvent};
+use super::sequence::first_of_ssrc;
 use crate::rtp::telephone_event::Event;
 
 /// Each SSRC of a stream is one above the last, as SRTP needs it: the first leaves room for them.
@@ -109,11 +110,22 @@ impl Outgoing {
     /// Continues with a new SSRC.
     pub(super) fn renew(&mut self) {
         self.ssrc = self.ssrc.wrapping_add(1);
-        // The sequence stays far from the first wrap, as at the beginning.
-        self.sequence &= 0x7fff;
+        self.sequence = first_of_ssrc(self.sequence);
         self.source = None;
         self.ssrc_packets = 0;
         self.ssrc_octets = 0;
+    }
+
+    /// Continues after this sequence number, with a new SSRC if the present one has sent.
+    pub(super) fn restart_at(&mut self, sequence: u16) {
+        self.sequence = first_of_ssrc(sequence);
+        if self.ssrc_packets > 0 {
+            self.renew();
+        }
+    }
+
+    pub(super) const fn sequence(&self) -> u16 {
+        self.sequence
     }
 
     pub(super) const fn clock_rate(&self) -> u32 {

@@ -16,6 +16,8 @@ pub struct QualityReport {
     pub codec: Option<Codec>,
     pub received: u64,
     pub sent: u64,
+    /// The last sequence number sent, unless the leg is a browser's or remote.
+    pub sequence: Option<u16>,
     /// Packets lost on the way to us (RFC 3550 A.3). Duplicates make the count too small, but never
     /// negative.
     pub lost: u64,

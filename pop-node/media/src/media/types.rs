@@ -7,6 +7,7 @@ use proto::id::{LegId, PopId};
 use proto::overlay::{PathId, PopTag};
 use proto::time::{Duration, Instant};
 
+use super::SequenceEstimate;
 use super::measure::SilenceCause;
 use super::{
     BrowserFault, BrowserParams, DropReason, LegParams, MediaPeer, ProbeResult, QualityReport, Tap,
@@ -37,6 +38,8 @@ pub enum MediaCommand {
     OpenLeg { leg: LegId, local: SocketAddr },
     /// Sets what offer and answer agreed on. Sent again after each re-INVITE.
     SetLeg { leg: LegId, params: LegParams },
+    /// At its next `SetLeg` a leg begins an SSRC with the sequence number of that time, unless it is a browser's.
+    SetSequence { leg: LegId, estimate: SequenceEstimate },
     /// Makes a leg a browser's, before its first `SetLeg`, whose addresses and keys then do not count.
     SetBrowser { leg: LegId, params: Box<BrowserParams> },
     /// Joins a leg with its far side. With `MediaPeer::Leg` both legs are joined, so one command is
@@ -70,6 +73,7 @@ impl MediaCommand {
         match self {
             Self::OpenLeg { leg, .. }
             | Self::SetLeg { leg, .. }
+            | Self::SetSequence { leg, .. }
             | Self::SetBrowser { leg, .. }
             | Self::Connect { leg, .. }
             | Self::ExpectLoss { leg, .. }

@@ -13,7 +13,9 @@ pub(super) use peer::sip_options;
 pub(crate) use peer::{authorize, credentials};
 use pop_media::cidr::Block;
 use pop_media::codec::{Codec, EncoderConfig};
-use pop_media::media::{Direction, Lane, MediaCommand, MediaPeer, QualityReport, Stream, Timeline};
+use pop_media::media::{
+    Direction, Lane, MediaCommand, MediaPeer, QualityReport, SequenceEstimate, Stream, Timeline,
+};
 use pop_sip::sdp::offer_answer::{
     Description, LocalSession, Policy, RemoteMedia, Security, WebRtc,
 };
@@ -151,6 +153,10 @@ impl Leg {
         let advertised = resources.advertise_media(local, &flow);
         let security = Security::new(policy, resources.ids.key_source());
         let session_id = u64::from_be_bytes(resources.ids.unguessable());
+        let [.., high, low] = session_id.to_be_bytes();
+        // Below 2^15, so that SRTP's first rollover is far away.
+        let sequence = SequenceEstimate { sequence: u16::from_be_bytes([high, low]) >> 1, at: now };
+        resources.media(MediaCommand::SetSequence { leg: id, estimate: sequence });
         let mut session =
             LocalSession::new(session_id, advertised.ip(), advertised.port(), security);
         session.webrtc = (policy == Policy::WebRtc).then(|| {
@@ -163,6 +169,7 @@ impl Leg {
             agreed: None,
             remote: None,
             bad_answer: None,
+            sequence,
             session,
             port,
             away: media.is_some(),
@@ -249,7 +256,14 @@ impl Leg {
         self.media.restart_security();
         self.media.resume(carried, described);
         resources.media(MediaCommand::OpenLeg { leg: self.id, local });
+        self.skip_sequence(1, resources);
         true
+    }
+
+    /// After the next answer, our RTP continues above what so many earlier streams may have sent.
+    pub(super) fn skip_sequence(&mut self, streams: u32, resources: &mut Resources) {
+        self.media.sequence = self.media.sequence.after(streams);
+        resources.media(MediaCommand::SetSequence { leg: self.id, estimate: self.media.sequence });
     }
 
     /// Gives everything back but the SIP dialog.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use pop_media::cidr::Block;
 use pop_media::codec::Codec;
-use pop_media::media::{BrowserParams, MediaPeer};
+use pop_media::media::{BrowserParams, MediaPeer, SequenceEstimate};
 use pop_media::srtp::SrtpKeys;
 use pop_sip::sdp::SessionDescription;
 use pop_sip::sdp::offer_answer::{
@@ -30,6 +30,8 @@ pub(crate) struct MediaSession {
     pub(crate) remote: Option<RemoteMedia>,
     /// Why the peer's answer was unusable.
     pub(crate) bad_answer: Option<NegotiationError>,
+    /// Of the RTP that the peer gets.
+    pub(crate) sequence: SequenceEstimate,
     pub(super) session: LocalSession,
     /// One of our own ports; the session has another while the leg is `away`.
     pub(super) port: u16,

@@ -1,22 +1,23 @@
 //! The capsule of an answered half: what another POP needs to continue it (`proto::call::Capsule`).
 //!
-//! It holds the parts of the dialog and session description that must not change. It holds no RTP state and
-//! no keys: the POP that takes over offers its own media with a new SSRC and new keys, so no packet index is
-//! ever reused. A browser is the exception: Firefox makes no second handshake, so its keys go on with a new
-//! SSRC. Exchanges in progress are deliberately left out; their peer gets 491 or no response, and retries.
+//! It holds the parts of the dialog and session description that must not change. Of the RTP it holds only an
+//! estimate of the sequence number: the POP that takes over offers its own media with a new SSRC and new keys,
+//! so no packet index is ever reused. A browser is the exception: Firefox makes no second handshake, so its keys
+//! go on with a new SSRC. Exchanges in progress are deliberately left out; their peer gets 491 or no response,
+//! and retries.
 
 use std::net::SocketAddr;
 
 use bytes::Bytes;
 use pop_media::codec::Codec;
-use pop_media::media::{Direction, Lane};
+use pop_media::media::{Direction, Lane, SequenceEstimate};
 use pop_media::srtp::Profile;
 use pop_sip::sdp::SessionDescription;
 use pop_sip::sdp::offer_answer::{Description, RemoteMedia, SessionSnapshot};
 use pop_sip::sip::{Dialog, DialogState, NameAddr, Text, Transport, Uri};
 use proto::call::{
-    Capsule, DialogState as WireDialog, Guardian, HalfName, Media, RecordState, SessionState,
-    TimerState,
+    Capsule, DialogState as WireDialog, Guardian, HalfName, Media, RecordState, RtpSequence,
+    SessionState, TimerState,
 };
 use proto::e164::E164;
 use proto::id::{CallId, Epoch, PopId, TrunkId};
@@ -92,6 +93,7 @@ pub(crate) struct RestoredHalf {
     pub(crate) direction: Direction,
     /// The peer was sending RTP without pauses.
     pub(crate) sends_media: bool,
+    pub(crate) sequence: SequenceEstimate,
     pub(crate) far: FarMedia,
     pub(crate) wish: Direction,
     pub(crate) timer: RestoredTimer,
@@ -158,6 +160,10 @@ impl Session {
             redundant: described.redundant,
             secure_profile: carried.secure_profile,
             sends_media: leg.measured.sends_media || awaits_media,
+            sequence: Some(RtpSequence {
+                number: leg.media.sequence.sequence.into(),
+                at_ms: leg.media.sequence.at.as_millis(),
+            }),
         };
         let flow = &leg.sip.flow;
         Some(Capsule {
@@ -283,6 +289,7 @@ impl RestoredHalf {
         };
         let wish = Media { direction: capsule.wish, ..Media::default() };
         let theirs = Media { direction: session.remote, ..Media::default() };
+        let sequence = read_sequence(session.sequence, capsule.record.as_ref()?, capsule.now_ms)?;
         let mut record = read_record(capsule.record?, capsule.now_ms, at)?;
         let program = match capsule.program {
             Some(state) => Some(RestoredProgram::read(*state, &mut record, capsule.now_ms, at)?),
@@ -307,6 +314,7 @@ impl RestoredHalf {
             codec: Codec::try_from(codec).ok()?,
             direction: media::direction(&theirs),
             sends_media: session.sends_media,
+            sequence: SequenceEstimate { sequence, at },
             far: FarMedia::of(&far, None)?,
             wish: media::direction(&wish),
             timer: RestoredTimer {
@@ -329,6 +337,20 @@ impl RestoredHalf {
 fn address(text: &str) -> Option<(Transport, SocketAddr)> {
     let (transport, address) = text.split_once(':')?;
     Some((Transport::parse(transport)?, address.parse().ok()?))
+}
+
+/// Returns the estimate for the sender's time `now_ms`.
+fn read_sequence(sequence: Option<RtpSequence>, record: &RecordState, now_ms: u64) -> Option<u16> {
+    let estimate = match sequence {
+        Some(RtpSequence { number, at_ms }) => {
+            SequenceEstimate { sequence: number.try_into().ok()?, at: Instant::from_millis(at_ms) }
+        }
+        None => {
+            let answered = record.answered_ms.unwrap_or(record.started_ms);
+            SequenceEstimate::of_unknown_start(Instant::from_millis(answered))
+        }
+    };
+    Some(estimate.sequence_at(Instant::from_millis(now_ms)))
 }
 
 fn read_dialog(dialog: WireDialog) -> Option<Dialog> {

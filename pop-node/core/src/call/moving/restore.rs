@@ -63,6 +63,8 @@ impl Call {
         leg.media.resume(restored.carried, restored.described);
         leg.measured.silent_since = restored.sends_media.then_some(now);
         leg.media.skip_versions(rank);
+        leg.media.sequence = restored.sequence;
+        leg.skip_sequence(rank, resources);
         let mut dialog = restored.dialog;
         dialog.contact = resources.contact_in(&dialog, None, &flow);
         raise_cseq(&mut dialog, rank);

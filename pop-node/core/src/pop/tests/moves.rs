@@ -154,6 +154,30 @@ fn a_drain_takes_a_leg_back_within_four_seconds_if_no_media_follows() {
     assert_idle(&mut world);
 }
 
+/// The sequence number with which a POP would begin a stream to Alice now.
+fn first_sequence(world: &World, at: &str) -> u16 {
+    world.sequences[&(id(at), leg(world, at, "alice"))].sequence_at(world.now)
+}
+
+#[test]
+fn rtp_sequence_numbers_rise_from_pop_to_pop_and_back() {
+    let mut world = talking(REMOTE);
+    // A long hold has left the stream far behind the clock.
+    let sent = first_sequence(&world, "fra1").wrapping_sub(40_000);
+    let report = QualityReport { sequence: Some(sent), ..<_>::default() }.into();
+    let (leg, now) = (leg(&world, "fra1", "alice"), world.now);
+    let event = MediaEvent::LegQuality { leg, report, last: false };
+    pop(&mut world, "fra1").handle_media_event(event, now);
+
+    play(&mut world, "wait 2s, drains fra1, wait 50ms, alice answers pcmu, wait 950ms");
+    let moved = first_sequence(&world, "sin1");
+    assert!((151..1_000).contains(&moved.wrapping_sub(sent)), "{sent}, then {moved}");
+
+    play(&mut world, "wait 3s");
+    let back = first_sequence(&world, "fra1");
+    assert!((151..2_000).contains(&back.wrapping_sub(moved)), "{moved}, then {back}");
+}
+
 #[test]
 fn both_legs_of_a_local_call_go_back_and_only_the_silent_one_is_blamed() {
     for (heard, silent) in [("alice", "bob"), ("bob", "alice")] {

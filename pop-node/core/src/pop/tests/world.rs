@@ -45,6 +45,7 @@ pub(super) struct World {
     pub(super) joined: BTreeMap<(PopId, proto::id::LegId), MediaPeer>,
     /// The leg that was set last at each POP.
     pub(super) legs: BTreeMap<PopId, (proto::id::LegId, pop_media::media::LegParams)>,
+    pub(super) sequences: BTreeMap<(PopId, proto::id::LegId), pop_media::media::SequenceEstimate>,
     /// The browser's leg that was set last at each POP.
     pub(super) browsers: BTreeMap<PopId, (proto::id::LegId, pop_media::media::BrowserParams)>,
     /// What the test call at each POP has received.
@@ -133,6 +134,7 @@ impl World {
             routers: BTreeMap::new(),
             joined: BTreeMap::new(),
             legs: BTreeMap::new(),
+            sequences: BTreeMap::new(),
             browsers: BTreeMap::new(),
             probes: BTreeMap::new(),
             tells_log: false,
@@ -345,6 +347,10 @@ impl World {
                 let event =
                     if taken { MediaEvent::PortTaken { leg } } else { MediaEvent::Opened { leg } };
                 return self.pop(id).handle_media_event(event, now);
+            }
+            MediaCommand::SetSequence { leg, estimate } => {
+                self.sequences.insert((id.clone(), leg), estimate);
+                return;
             }
             MediaCommand::SetLeg { leg, params } => {
                 self.legs.insert(id.clone(), (leg, params.clone()));
