@@ -90,6 +90,8 @@ async fn desk_limits(layout: &Layout, pops: &[PopStatus]) -> Vec<String> {
     if let Ok(config) = DeskConfig::load(layout) {
         limits.extend((!config.has_postgres()).then(|| format!("SQLite on {id}")));
         limits.extend((!config.has_bucket()).then(|| format!("files in a directory on {id}")));
+        let has_directory = config.has_recordings_in_directory();
+        limits.extend(has_directory.then(|| format!("recordings in a directory on {id}")));
     }
     let others =
         pops.iter().filter(|pop| pop.name != id && !pop.is_lost && !pop.web_url.is_empty());

@@ -11,7 +11,7 @@ use tar::{EntryType, Header};
 use toml::Value;
 
 use super::archive::{self, Writer};
-use super::{Other, key};
+use super::{Other, acl, key};
 use crate::host::{Certificate, Host, Layout, Role};
 
 /// A larger file beside `host.toml`, or one that a configuration names, is neither a key nor a setting.
@@ -160,7 +160,10 @@ impl<'a> Contents<'a> {
         if let Some(known) = self.others.iter_mut().find(|other| other.path == path) {
             known.is_for_desk |= is_for_desk;
         } else if is_plain && !self.host.layout.root().starts_with(path) {
-            self.others.push(Other { path: path.to_owned(), is_for_desk });
+            let desk = self.owners.iter().find(|(role, ..)| *role == Role::Desk);
+            let has_acl_for_desk =
+                desk.is_some_and(|(_, user, _)| acl::is_shared_with(path, *user));
+            self.others.push(Other { path: path.to_owned(), is_for_desk, has_acl_for_desk });
         } else {
             let path = path.display();
             self.left_out.push(format!("{path}, which has .. in its path or contains host.toml"));

@@ -2,6 +2,7 @@
 //!
 //! The code is synchronous, because tar and the seal are streams of `Read` and `Write`.
 
+mod acl;
 mod archive;
 pub(crate) mod backup;
 mod contents;
@@ -41,6 +42,7 @@ struct Manifest {
 struct Other {
     path: PathBuf,
     is_for_desk: bool,
+    has_acl_for_desk: bool,
 }
 
 impl Other {

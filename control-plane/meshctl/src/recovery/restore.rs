@@ -26,7 +26,7 @@ use super::contents::{Config, list};
 use super::key::RecoveryKey;
 use super::placement::{merge, merge_with_parents};
 use super::target::Target;
-use super::{DESK_BACKUP, MANIFEST, Manifest, Scratch, erasures};
+use super::{DESK_BACKUP, MANIFEST, Manifest, Scratch, acl, erasures};
 use crate::cli::Connection;
 use crate::connect::Mesh;
 use crate::host::{Certificate, Detected, Host, Layout, Port, Role, Settings};
@@ -196,6 +196,16 @@ impl Verified {
         }
         for other in &self.manifest.others {
             merge_with_parents(&self.path(other.entry()), &other.path)?;
+            if other.has_acl_for_desk {
+                let desk = layout.home(Role::Desk).metadata()?.uid();
+                // The rest of the host works without it, and `desk check` reports it again.
+                if let Err(error) = acl::share(&other.path, desk) {
+                    let path = other.path.display();
+                    note(&format!(
+                        "desk can neither play nor erase recordings: the ACL of {path} cannot be set: {error}"
+                    ));
+                }
+            }
         }
         Ok(())
     }

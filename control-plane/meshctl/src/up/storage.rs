@@ -35,6 +35,12 @@ pub(crate) struct Storage {
 pub(crate) struct DeskConfig {
     database: Vec<String>,
     files: String,
+    recordings: Option<Recordings>,
+}
+
+#[derive(Deserialize, PartialEq)]
+struct Recordings {
+    place: String,
 }
 
 impl DeskConfig {
@@ -51,6 +57,10 @@ impl DeskConfig {
 
     pub(crate) fn has_bucket(&self) -> bool {
         self.files.starts_with("s3://")
+    }
+
+    pub(crate) fn has_recordings_in_directory(&self) -> bool {
+        self.recordings.as_ref().is_some_and(|it| !it.place.starts_with("s3://"))
     }
 }
 

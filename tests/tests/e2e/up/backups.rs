@@ -132,6 +132,7 @@ async fn back_up_and_erase(laptop: &Laptop, api: &Api) -> Result<()> {
         ensure!(!printed.contains(absent), "{printed}");
     }
     expect(&printed, &["backup_one_host", "backups is on the same file system as the data"])?;
+    expect(&printed, &["recordings in a directory on host1"])?;
     expect(&run("meshctl health || :")?, &["Last backup of this host: "])?;
     assert_eq!(run("ls backups | grep -vc ^journal-")?, "2\n");
     run("! grep -rE 'PRIVATE KEY|example.com' backups")?;
@@ -264,6 +265,8 @@ async fn back_up_server(cloud: &Cloud) -> Result<String> {
     cloud.on(
         1,
         "systemctl is-active voxmesh-backup.timer; cd /var/lib/voxmesh; install -d -o voxmesh -g voxmesh store
+         setfacl -Rm u:voxmesh-desk:rwX,d:u:voxmesh-desk:rwX store
+         runuser -u voxmesh -- sh -c 'mkdir -m 770 store/day; : > store/day/call'
          head -c 40M /dev/urandom > store/large; chown voxmesh: store/large; sha256sum $PWD/store/large > /srv/sum
          meshctl recordings keygen /srv/eu.key
          meshctl domains put eu --place $PWD/store --public-key /srv/eu.key.pub; meshctl backup",
@@ -311,6 +314,7 @@ fn long_a_server_is_restored_from_a_bucket_and_upgraded() {
         expect(&printed, &["Voxmesh is running"])?;
         assert_eq!(cloud.on(2, owners)?, before);
         assert_eq!(cloud.run(&names)?, "Kept\n");
+        cloud.on(2, "runuser -u voxmesh-desk rm /var/lib/voxmesh/store/day/call")?;
         let printed = cloud.on(
             2,
             "sha256sum -c sum; meshctl control members; meshctl menus get main-line; meshctl up; meshctl backup

@@ -82,6 +82,10 @@ pub(super) async fn begin_another_call(company: &Company) -> Result<()> {
     answer(company, NAME).await
 }
 
+pub(super) async fn keep_talking(Company { agent, customer, .. }: &Company) -> Result<()> {
+    customer.talk_with(agent).await
+}
+
 pub(super) async fn finish_the_call(Company { agent, customer, .. }: &Company) -> Result<()> {
     customer.talk_with(agent).await?;
     shows(agent, "On call").await?;

@@ -58,6 +58,10 @@ async fn week(company: &mut Company) -> Result<()> {
     agent::begin_another_call(company).await?;
     supervisor::begin_a_chat(company).await?;
     sre::lose_the_first_region(company).await?;
+    for host in ["iad1", "sin1"] {
+        agent::keep_talking(company).await?;
+        sre::drain_for_maintenance(company, host)?;
+    }
     agent::finish_the_call(company).await?;
     supervisor::finish_the_chat(company).await?;
 

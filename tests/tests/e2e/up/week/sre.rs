@@ -74,6 +74,12 @@ pub(super) async fn lose_the_first_region(Company { cloud, .. }: &mut Company) -
     until(|| cloud.on(3, "meshctl hosts list | grep 'fra1 .* lost'")).await.map(drop)
 }
 
+pub(super) fn drain_for_maintenance(Company { cloud, .. }: &Company, host: &str) -> Result<()> {
+    let lines =
+        format!("meshctl pops drain {host} --wait-at-most 30s; meshctl pops uncordon {host}");
+    cloud.on(3, &lines).map(drop)
+}
+
 pub(super) async fn restore_on_an_empty_host(company: &mut Company) -> Result<()> {
     let Company { cloud, database, s3, .. } = company;
     cloud.destroy(2);
