@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use proto::id::LegId;
 use proto::time::{Duration, Instant};
 
-use super::SequenceEstimate;
 use super::browser::Browser;
 use super::keys::Keys;
 use super::latch::{Latch, SILENCE, Source};
@@ -146,7 +145,6 @@ pub(super) struct Leg {
     pub(super) keys: Option<Box<Keys>>,
     /// The previous packet, which is repeated in the next one if redundancy was negotiated.
     pub(super) before: Option<Box<PreviousPacket>>,
-    pub(super) next_sequence: Option<SequenceEstimate>,
     pub(super) monitor: Monitor,
     /// At this time the last packet came, or the peer was first allowed to send.
     pub(super) last_packet: Option<Instant>,
@@ -184,7 +182,6 @@ impl Leg {
             browser: None,
             keys: None,
             before: None,
-            next_sequence: None,
             monitor: Monitor::begin(now),
             last_packet: None,
             reported_packets: 0,
@@ -228,9 +225,6 @@ impl Leg {
         }
         self.feedback.address = None;
         if self.browser.is_none() {
-            if let Some(estimate) = self.next_sequence.take() {
-                self.outgoing.restart_at(estimate.sequence_at(now));
-            }
             self.latch.signal(params.remote_rtp, &params.trusted);
             self.secure.agree(params.srtp.as_deref(), now);
         }

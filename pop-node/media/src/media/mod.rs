@@ -226,8 +226,8 @@ impl Media {
                 }
             }
             MediaCommand::SetSequence { leg, estimate } => {
-                if let Some(leg) = self.legs.get_mut(leg) {
-                    leg.next_sequence = Some(*estimate);
+                if let Some(leg) = self.legs.get_mut(leg).filter(|leg| leg.browser.is_none()) {
+                    leg.outgoing.restart_at(estimate.sequence_at(now));
                 }
             }
             MediaCommand::SetBrowser { leg, params } => self.set_browser(*leg, params, now),

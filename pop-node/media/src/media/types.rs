@@ -38,7 +38,7 @@ pub enum MediaCommand {
     OpenLeg { leg: LegId, local: SocketAddr },
     /// Sets what offer and answer agreed on. Sent again after each re-INVITE.
     SetLeg { leg: LegId, params: LegParams },
-    /// At its next `SetLeg` a leg begins an SSRC with the sequence number of that time, unless it is a browser's.
+    /// Begins an SSRC at the estimated sequence number, unless the leg is a browser's. A `SetLeg` follows.
     SetSequence { leg: LegId, estimate: SequenceEstimate },
     /// Makes a leg a browser's, before its first `SetLeg`, whose addresses and keys then do not count.
     SetBrowser { leg: LegId, params: Box<BrowserParams> },

@@ -156,7 +156,6 @@ impl Leg {
         let [.., high, low] = session_id.to_be_bytes();
         // Below 2^15, so that SRTP's first rollover is far away.
         let sequence = SequenceEstimate { sequence: u16::from_be_bytes([high, low]) >> 1, at: now };
-        resources.media(MediaCommand::SetSequence { leg: id, estimate: sequence });
         let mut session =
             LocalSession::new(session_id, advertised.ip(), advertised.port(), security);
         session.webrtc = (policy == Policy::WebRtc).then(|| {
@@ -170,6 +169,7 @@ impl Leg {
             remote: None,
             bad_answer: None,
             sequence,
+            earlier_streams: Some(0),
             session,
             port,
             away: media.is_some(),
@@ -256,14 +256,8 @@ impl Leg {
         self.media.restart_security();
         self.media.resume(carried, described);
         resources.media(MediaCommand::OpenLeg { leg: self.id, local });
-        self.skip_sequence(1, resources);
+        self.media.earlier_streams = Some(1);
         true
-    }
-
-    /// After the next answer, our RTP continues above what so many earlier streams may have sent.
-    pub(super) fn skip_sequence(&mut self, streams: u32, resources: &mut Resources) {
-        self.media.sequence = self.media.sequence.after(streams);
-        resources.media(MediaCommand::SetSequence { leg: self.id, estimate: self.media.sequence });
     }
 
     /// Gives everything back but the SIP dialog.

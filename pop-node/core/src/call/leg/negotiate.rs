@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use pop_media::cidr::Block;
 use pop_media::codec::Codec;
-use pop_media::media::LegParams;
+use pop_media::media::{LegParams, MediaCommand};
 use pop_sip::sdp::SessionDescription;
 use pop_sip::sdp::offer_answer::{Description, RemoteMedia, both, reversed};
 
@@ -106,6 +106,11 @@ impl Leg {
             Some(NegotiatedMedia { codec, telephone_event: event.is_some(), direction });
         let is_expected = self.media.browser.as_ref().is_some_and(|told| told.is_expected);
         self.update_browser(is_expected, resources);
+        if let Some(streams) = self.media.earlier_streams.take() {
+            self.media.sequence = self.media.sequence.after(streams);
+            resources
+                .media(MediaCommand::SetSequence { leg: self.id, estimate: self.media.sequence });
+        }
         self.set_media(params, remote.named.as_deref(), resources);
         self.media.remote = Some(remote);
     }

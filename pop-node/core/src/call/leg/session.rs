@@ -32,6 +32,8 @@ pub(crate) struct MediaSession {
     pub(crate) bad_answer: Option<NegotiationError>,
     /// Of the RTP that the peer gets.
     pub(crate) sequence: SequenceEstimate,
+    /// With the next answer a new stream begins, above what so many earlier ones may have sent.
+    pub(in crate::call) earlier_streams: Option<u32>,
     pub(super) session: LocalSession,
     /// One of our own ports; the session has another while the leg is `away`.
     pub(super) port: u16,

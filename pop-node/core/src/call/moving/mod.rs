@@ -226,7 +226,7 @@ impl Session {
     pub(in crate::call) fn reinvite_back(&mut self, turn: &mut Turn<'_>) {
         // That POP raised the numbers, perhaps twice.
         turn.half.leg.media.skip_versions(JUMPS_MAX);
-        turn.half.leg.skip_sequence(JUMPS_MAX + 1, turn.resources);
+        turn.half.leg.media.earlier_streams = Some(JUMPS_MAX + 1);
         turn.half.leg.media.restart_ice();
         raise_cseq(&mut self.dialog, JUMPS_MAX);
         let direction = turn.half.leg.media.remote.as_ref().map(|remote| remote.direction);

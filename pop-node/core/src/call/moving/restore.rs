@@ -64,7 +64,7 @@ impl Call {
         leg.measured.silent_since = restored.sends_media.then_some(now);
         leg.media.skip_versions(rank);
         leg.media.sequence = restored.sequence;
-        leg.skip_sequence(rank, resources);
+        leg.media.earlier_streams = Some(rank);
         let mut dialog = restored.dialog;
         dialog.contact = resources.contact_in(&dialog, None, &flow);
         raise_cseq(&mut dialog, rank);

@@ -173,7 +173,7 @@ fn rtp_sequence_numbers_rise_from_pop_to_pop_and_back() {
     let moved = first_sequence(&world, "sin1");
     assert!((151..1_000).contains(&moved.wrapping_sub(sent)), "{sent}, then {moved}");
 
-    play(&mut world, "wait 3s");
+    play(&mut world, "wait 3s, alice answers pcmu");
     let back = first_sequence(&world, "fra1");
     assert!((151..2_000).contains(&back.wrapping_sub(moved)), "{moved}, then {back}");
 }

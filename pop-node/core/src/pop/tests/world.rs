@@ -349,8 +349,7 @@ impl World {
                 return self.pop(id).handle_media_event(event, now);
             }
             MediaCommand::SetSequence { leg, estimate } => {
-                self.sequences.insert((id.clone(), leg), estimate);
-                return;
+                return self.sequences.extend([((id.clone(), leg), estimate)]);
             }
             MediaCommand::SetLeg { leg, params } => {
                 self.legs.insert(id.clone(), (leg, params.clone()));
