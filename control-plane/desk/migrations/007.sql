@@ -360,6 +360,7 @@ CREATE TABLE unanswered (
   id TEXT PRIMARY KEY, -- of the message
   conversation_id TEXT NOT NULL REFERENCES conversation (id) ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
   closest TEXT, -- the name of an article
+  is_refusal BIGINT NOT NULL, -- that article did not help
   created_at BIGINT NOT NULL
 );
 CREATE INDEX unanswered_conversation ON unanswered (conversation_id);

@@ -79,6 +79,11 @@ fn count_common_words(text: &str) -> [(usize, &'static str); 8] {
     COMMON_WORDS.map(|(tag, common)| (count(common), tag))
 }
 
+/// Whether a few words can show that a text has another language than this one.
+pub fn has_common_words(tag: &str) -> bool {
+    COMMON_WORDS.iter().any(|(known, _)| *known == tag)
+}
+
 fn guess(text: &str) -> Option<&'static str> {
     let mut counts = count_common_words(text);
     counts.sort_unstable();

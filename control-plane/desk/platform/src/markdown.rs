@@ -7,6 +7,7 @@ use pulldown_cmark::{Event, LinkType, Parser, Tag, TagEnd};
 
 /// Where the images of articles are.
 pub const IMAGE_PATH: &str = "/files/images/";
+const DIAL_CODE_CHARS_MAX: usize = 40;
 const SCHEMES: [&str; 3] = ["http", "https", "mailto"];
 
 /// Returns a text as HTML that shows it unchanged.
@@ -55,10 +56,10 @@ pub fn to_text(markdown: &str) -> String {
     let mut link = None;
     let mut label_end = 0;
     for (event, Range { start, end }) in Parser::new(markdown).into_offset_iter() {
-        // As in 2*3*4 and *100*#.
+        // As in 2*3*4.
         let is_literal = part(0..start).ends_with(|c: char| c.is_ascii_alphanumeric())
-            || part(end..markdown.len())
-                .starts_with(|c: char| c.is_ascii_alphanumeric() || c == '#');
+            || part(end..markdown.len()).starts_with(|c: char| c.is_ascii_alphanumeric())
+            || is_dial_code(markdown, end);
         match event {
             Event::Start(Tag::Emphasis) if !is_literal => replace(start..start + 1, ""),
             Event::End(TagEnd::Emphasis) if !is_literal => replace(end - 1..end, ""),
@@ -91,6 +92,12 @@ pub fn to_text(markdown: &str) -> String {
     text.replace("\n\n\n\n", "\n\n")
 }
 
+/// Whether the stars before `end` belong to a code such as `*21*+4930123#`.
+fn is_dial_code(markdown: &str, end: usize) -> bool {
+    let rest = markdown.get(end..).unwrap_or_default().chars().take(DIAL_CODE_CHARS_MAX);
+    rest.take_while(|c| c.is_ascii_alphanumeric() || "*#+<>_".contains(*c)).any(|c| c == '#')
+}
+
 fn is_own_path(url: &str, prefix: &str) -> bool {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/-_.".contains(c);
     url.strip_prefix(prefix).is_some_and(|rest| rest.chars().all(is_plain) && !rest.contains(".."))
@@ -116,7 +123,9 @@ fn render(markdown: &str, is_article: bool) -> String {
         match event {
             _ if is_image => events.push(event),
             // As in 2*3*4, whose numbers would run together.
-            Event::Start(Tag::Emphasis) | Event::End(TagEnd::Emphasis) if is_in_word => {
+            Event::Start(Tag::Emphasis) | Event::End(TagEnd::Emphasis)
+                if is_in_word || is_dial_code(markdown, range.end) =>
+            {
                 events.push(Event::Text("*".into()));
             }
             Event::Html(raw) | Event::InlineHtml(raw) => events.extend(lines(&raw)),

@@ -145,15 +145,18 @@ fn an_answer_loses_the_marks_of_markdown_and_nothing_else() {
         ("## Sizes\n\n- **S**: *small*, `155`\n- ***M***", "Sizes\n\n- S: small, 155\n- M"),
         ("请在**30天**内\n\n![Label](/files/images/a)\n\n寄回", "请在30天内\n\n寄回"),
         (
-            "[**Shop**](https://a.example), [Refunds](/help/en/a)",
-            "Shop (https://a.example), Refunds",
+            "[**Shop**](https://a.example#b), [Refunds](/help/en/a)",
+            "Shop (https://a.example#b), Refunds",
         ),
         ("<https://a.example> [a@b.example](mailto:a@b.example)", "https://a.example a@b.example"),
     ] {
         assert_eq!(to_text(markdown), text);
     }
-    let plain = "Dial *100*# or *21*5#.\n\n1) 2*3*4 <name> a_b_c C:\\*\n    #1 [sic] &amp;";
+    let plain = "Dial *100*# or *21*5#, *21*+4930# or **21*<number>#.\n\n1) 2*3*4 <name> a_b_c C:\\*\n    #1 [sic] &amp;";
     assert_eq!(to_text(plain), plain);
+    for code in ["*100*#", "*21*+4930#", "**21*+4930#"] {
+        assert_eq!(desk_platform::markdown::to_html(code).trim(), format!("<p>{code}</p>"));
+    }
 }
 
 #[tokio::test]
@@ -167,6 +170,9 @@ async fn the_bot_keeps_to_the_customers_language_and_hands_over_the_last_questio
     site.channel("chat", "", "bot = true").await;
     let tried = site.api.send("POST /v1/bot/chats", json!({ "text": "garantie?" })).await.ok();
     assert!(tried["steps"].to_string().contains("Fünf Jahre."), "{tried}");
+    site.article("klarna/zh", "Klarna", "可以。", "public").await;
+    let tried = site.api.send("POST /v1/bot/chats", json!({ "text": "Klarna?" })).await.ok();
+    assert!(tried["steps"].to_string().contains("Source"), "{tried}");
     let mut customer = Customer::chat(&site, 1);
     customer
         .talk(&[

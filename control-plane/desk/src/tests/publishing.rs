@@ -318,6 +318,14 @@ async fn unanswered_questions_are_grouped_and_go_with_their_conversation(site: S
     assert_eq!(supervisor.items("/v1/bot/unanswered").await[0]["closest"]["name"], "pupils");
     site.api.ask("DELETE /v1/articles/pupils/en").await.ok();
     assert_eq!(listed().await, json!([]));
+
+    for text in [texts[3], "No"] {
+        site.deliver("chat", &Text { sender: 9, ..Text::new(text) }, false).await.ok();
+        site.run_jobs(now()).await;
+    }
+    desk_platform::advance_clock(desk_platform::SECOND);
+    site.article("hours/en", texts[3], "From nine to six.", "public").await;
+    assert_eq!(listed().await, json!([[texts[3], 1]]), "the refused article is still the answer");
 }
 
 async fn the_report_tells_confirmed_from_abandoned(site: Site) {

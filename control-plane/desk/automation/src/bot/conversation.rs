@@ -201,10 +201,11 @@ async fn apply(
 ) -> Result<()> {
     count(&turn);
     let Turn { mut dialogue, action, unanswered, .. } = turn;
-    if let Some(Unanswered { question, closest }) = unanswered {
+    if let Some(Unanswered { question, closest, is_refusal }) = unanswered {
         let conversation_id = conversation.id.clone();
-        publish(desk, db, QuestionUnanswered { conversation_id, message_id: question, closest })
-            .await?;
+        let event =
+            QuestionUnanswered { conversation_id, message_id: question, closest, is_refusal };
+        publish(desk, db, event).await?;
     }
     if !matches!(action, Action::AnswerFlow | Action::Repeat(_))
         && let Some(run) = conversation.details.asking.take()

@@ -56,6 +56,8 @@ pub struct QuestionUnanswered {
     pub message_id: String,
     /// The name of an article.
     pub closest: Option<String>,
+    /// The customer got that article, and said that it did not help.
+    pub is_refusal: bool,
 }
 
 /// The article that the bot would send or offer first.

@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use desk_platform::engines::embeddings::Vector;
 use desk_platform::jobs::{self, Job};
 use desk_platform::keys::sha256_hex;
-use desk_platform::language::{Text, primary};
+use desk_platform::language::{Text, has_common_words, primary};
 use desk_platform::maintenance::ServerStarting;
 use desk_platform::packs::Packs;
 use desk_platform::packs::commands::Command;
@@ -292,7 +292,9 @@ impl Index {
         counts.sort_unstable();
         let (best, tag) = counts.pop()?;
         let has_lead = counts.last().is_none_or(|(second, _)| *second < best);
-        (2 * best > said.len() && has_lead).then_some(tag.as_str())
+        // One word may be a brand, so it must be easy to correct.
+        let is_enough = best > 1 || has_common_words(tag);
+        (2 * best > said.len() && has_lead && is_enough).then_some(tag.as_str())
     }
 
     /// Returns whether an article lacks a language that other articles have.

@@ -46,10 +46,10 @@ fn routes(api: &mut Api) {
 }
 
 async fn record(_: &Desk, db: &mut Db, event: &QuestionUnanswered) -> Result<()> {
-    let QuestionUnanswered { conversation_id, message_id, closest } = event;
-    let sql = "INSERT INTO unanswered (id, conversation_id, closest, created_at) VALUES ($1, $2, $3, $4) \
-        ON CONFLICT DO NOTHING";
-    db.run(sql, args![message_id, conversation_id, closest, now()]).await.map(drop)
+    let QuestionUnanswered { conversation_id, message_id, closest, is_refusal } = event;
+    let sql = "INSERT INTO unanswered (id, conversation_id, closest, is_refusal, created_at) \
+        VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING";
+    db.run(sql, args![message_id, conversation_id, closest, *is_refusal, now()]).await.map(drop)
 }
 
 async fn trim(desk: &Desk) -> Result<()> {
@@ -88,7 +88,14 @@ struct Reference {
     id: String,
     conversation_id: ConversationId,
     closest: Option<String>,
+    is_refusal: bool,
     created_at: Timestamp,
+}
+
+impl Reference {
+    fn is_answered_by(&self, candidate: &Candidate) -> bool {
+        candidate.is_clear && !(self.is_refusal && self.closest.as_ref() == Some(&candidate.name))
+    }
 }
 
 struct Entry {
@@ -210,7 +217,7 @@ async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<UnansweredQuest
         let members = Vec::from_iter(group.into_iter().filter_map(|index| entries.get(index)));
         let Some(newest) = members.first() else { continue };
         let candidate = candidates.get(&newest.reference.id).and_then(Option::as_ref);
-        if candidate.is_some_and(|it| it.is_clear) {
+        if candidate.is_some_and(|it| newest.reference.is_answered_by(it)) {
             continue;
         }
         let closest = find_closest(&mut db, newest, candidate).await?;

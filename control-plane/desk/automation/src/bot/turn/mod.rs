@@ -76,6 +76,7 @@ pub(super) enum Action {
 pub(super) struct Unanswered {
     pub question: String,
     pub closest: Option<String>,
+    pub is_refusal: bool,
 }
 
 pub(super) struct Turn {

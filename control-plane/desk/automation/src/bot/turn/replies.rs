@@ -145,7 +145,7 @@ impl<'a> Decision<'a> {
             && !self.open_question().is_empty()
         {
             self.state.reported = Some(question.clone());
-            self.unanswered = Some(Unanswered { question, closest });
+            self.unanswered = Some(Unanswered { question, closest, is_refusal: false });
         }
     }
 
@@ -155,6 +155,7 @@ impl<'a> Decision<'a> {
             self.state.refusals = self.state.refusals.saturating_add(1);
             self.state.outcome = Some(BotOutcome::Abandoned);
             self.report_unanswered(self.state.sent.last().cloned());
+            self.unanswered.iter_mut().for_each(|it| it.is_refusal = true);
         }
         (self.state.refusals >= REFUSALS_MAX).then_some(Action::HandOver(Reason::NotHelped))
     }
