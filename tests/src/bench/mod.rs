@@ -58,7 +58,7 @@ pub const BENCHES: [(&str, &str); 19] = [
     ),
     (
         "desk",
-        "a look-up among a million contacts, the screen pop, erasure, messages under load, the bot and search on public data, speech with Whisper, campaigns, planning, and 1,000 agents (about 60 min; [lookup pop erase timeline load bot search speech cards ordinary pacing machines forecast staffing size])",
+        "a look-up among a million contacts, the screen pop, erasure, messages under load, the bot and search on public data, speech with Whisper, campaigns, planning, and 1,000 agents (about 60 min; [lookup pop erase timeline load bot articles speech cards ordinary pacing machines forecast staffing size search views rules year])",
     ),
     (
         "edge",
@@ -74,11 +74,11 @@ pub const BENCHES: [(&str, &str); 19] = [
     ),
     (
         "guard",
-        "ten times the calls that a POP can carry, junk beside calls, a starved POP, caps in a partition; each also without its defence (as root; [--quick] [overload junk starved caps])",
+        "ten times the calls that a POP can carry, junk beside calls, a starved POP, caps in a partition; each also without its defence (as root; [--quick] [overload junk starved caps members])",
     ),
     (
         "media",
-        "G.711 relayed beside rtpengine and bare forwarders, and between two POPs: CPU, loss, latency, memory, and the most calls on one core (about 24 min; [--quick] [relay-500 relay-900 shared-500 shared-900 srtp-800 threads threads-across memory memory-across most two-pops-100 two-pops-300 two-pops-1000 six-peers-300 churn])",
+        "G.711 relayed beside rtpengine and bare forwarders, and between two POPs: CPU, loss, latency, memory, and the most calls on one core (about 24 min; [--quick] [relay-500 relay-900 shared-500 shared-900 srtp-800 threads threads-across memory memory-across most two-pops-100 two-pops-300 two-pops-1000 six-peers-300 churn veth-relay-500 veth-two-pops-300 veth-six-peers-300])",
     ),
     ("mesh", "set-up time, 200 calls across two POPs, added latency, idle memory (about 3 min)"),
     (
