@@ -33,7 +33,7 @@ mod queues;
 mod recordings;
 mod records;
 mod report;
-mod restart;
+pub mod restart;
 pub mod rooms;
 mod runner;
 mod short_calls;

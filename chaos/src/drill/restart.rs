@@ -65,6 +65,11 @@ pub(super) async fn upgrade(
     Ok(())
 }
 
+/// Upgrades one node outside a drill.
+pub async fn upgrade_node(mesh: &mut Mesh, node: Node, bin_dir: &Path) -> Result<()> {
+    upgrade(mesh, &[node], bin_dir, &Timeline::default(), &mut Screen::stdout()).await
+}
+
 /// As `systemctl restart` does it; returns when the node is back in the mesh.
 async fn again(mesh: &mut Mesh, node: &Node, notes: &Timeline) -> Result<()> {
     wait_for_capacity(mesh, node, notes).await?;

@@ -103,8 +103,12 @@ pub async fn serve_http(
 
 /// Starts a mesh whose `nodes` run programs, with [`HOTLINE`] in its inventory.
 pub async fn start_mesh(nodes: &[&str]) -> Result<Scene> {
+    start_mesh_with(nodes, |plan| plan.control.truncate(1)).await
+}
+
+pub async fn start_mesh_with(nodes: &[&str], change: impl FnOnce(&mut Topology)) -> Result<Scene> {
     let plan = |plan: &mut Topology| {
-        plan.control.truncate(1);
+        change(plan);
         plan.browsers = true;
         plan.apps.children = nodes.iter().map(|&pop| pop.into()).collect();
     };

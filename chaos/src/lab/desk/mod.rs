@@ -57,6 +57,17 @@ impl Desk {
         pops: &[&Site],
         nodes: &[AppSite],
     ) -> Result<Self> {
+        Self::init_with(mesh, tenant, pops, nodes, "").await
+    }
+
+    /// Each of the further options begins with a space.
+    pub async fn init_with(
+        mesh: &Mesh,
+        tenant: &str,
+        pops: &[&Site],
+        nodes: &[AppSite],
+        more_options: &str,
+    ) -> Result<Self> {
         let address = SocketAddr::new(nodes.first().context("no application node")?.api.ip(), PORT);
         let mut desk =
             Self::new(mesh.bin_dir(), mesh.dir().join(format!("desk-{tenant}")), address)?;
@@ -64,7 +75,7 @@ impl Desk {
         let nodes = nodes
             .iter()
             .map(|node| format!(" --centre ws://{} --api http://{}", node.centre, node.api));
-        let options: String = pops.chain(nodes).collect();
+        let options: String = pops.chain(nodes).chain([more_options.into()]).collect();
         let line =
             format!("init --admin {ADMINISTRATOR} --tenant {tenant} --url {}{options}", desk.url());
         desk.instructions = desk.run(&line).await?;

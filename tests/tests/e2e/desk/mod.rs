@@ -38,6 +38,7 @@ mod speech;
 mod team;
 mod telephony;
 pub(crate) mod test_call;
+mod upgrade;
 mod voice_bot;
 mod voicemail;
 mod widget;

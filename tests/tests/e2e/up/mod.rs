@@ -5,7 +5,7 @@ mod directory;
 mod hosts;
 mod image;
 mod server;
-mod upgrades;
+pub(crate) mod upgrades;
 mod week;
 
 use std::net::SocketAddr;

@@ -45,7 +45,7 @@ async fn call(laptop: &Laptop, carrier: &Agent) -> Result<()> {
 }
 
 /// Waits until so many callers receive new audio.
-async fn all_hear(carrier: &Agent, count: usize) -> Result<()> {
+pub(crate) async fn all_hear(carrier: &Agent, count: usize) -> Result<()> {
     let before = carrier.live();
     let hears = |now: &Live| {
         let old = before.iter().find(|old| old.number == now.number);
