@@ -295,9 +295,8 @@ if (mode === undefined) {
   const page = '<!doctype html><title>Phones</title><script type="module" src="page.js"></script>';
   writeFileSync(`${directory}/index.html`, page);
 } else if (mode === "--unit-tests") {
-  const contents = [UI, PHONE, CONSOLE, DESK]
-    .map((source) => `import "./${source}/test/unit";`)
-    .join("");
+  const suites = [UI, PHONE, CONSOLE, DESK].map((source) => `${source}/test/unit`);
+  const contents = [`${UI}/test/node18`, ...suites].map((path) => `import "./${path}";`).join("");
   const outfile = "node_modules/.cache/unit.cjs";
   buildSync({ stdin: { contents, resolveDir: "." }, bundle: true, platform: "node", outfile });
 } else {
