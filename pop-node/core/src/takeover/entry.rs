@@ -6,6 +6,7 @@ use proto::time::Instant;
 
 use super::TakeoverState;
 use super::adopt::is_urgent;
+use super::drain::HandoverState;
 use crate::call::{Arrival, Call, Calls, Half, Input, Name, Phase, TakeoverHooks, TakeoverInput};
 use crate::resources::{CallKey, CallStream, EndCause, Limits, Refusal, Resources, StreamEvent};
 
@@ -31,6 +32,8 @@ impl<'a> Takeover<'a> {
             self.handle_arrivals(now);
         } else if let Some(key) = self.guard.unanswered.pop() {
             self.rescue(key, now);
+        } else if let Some((guardian, name)) = self.guard.withdrawn.pop() {
+            self.withdraw(&guardian, name);
         } else if self.guard.claims.deadline().is_some_and(|at| at <= now) {
             self.review_claims(now);
         } else {
@@ -256,6 +259,9 @@ impl TakeoverHooks for TakeoverState {
     }
 
     fn hold_record(&mut self, name: Name, call: CallId, is_last: bool, now: Instant) -> bool {
+        if is_last && let Some(HandoverState::Offered(_, guardian)) = self.handing.get(&name) {
+            self.withdrawn.push((guardian.clone(), name));
+        }
         self.add_ended(name, call, is_last, now)
     }
 

@@ -247,6 +247,12 @@ impl Takeover<'_> {
         Some(stream.peer)
     }
 
+    pub(super) fn withdraw(&mut self, guardian: &PopId, name: Name) {
+        if let Some(stream) = self.guard.feeds.get(guardian).and_then(|feed| feed.stream.as_ref()) {
+            send_guard_message(stream, GuardKind::Withdrawn(name.write()), self.resources);
+        }
+    }
+
     /// The stream to a guardian is gone.
     pub(super) fn handle_feed_loss(&mut self, guardian: &PopId, now: Instant) {
         let guard = &mut self.guard;

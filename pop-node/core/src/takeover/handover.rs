@@ -15,7 +15,7 @@ use super::{Owner, Takeover};
 use crate::call::{
     Arrival, Input, NO_MEDIA, Name, RestoredHalf, TakeoverHooks as _, TakeoverInput,
 };
-use crate::resources::Refusal;
+use crate::resources::{CallKey, Refusal};
 
 impl Takeover<'_> {
     /// A POP asks us to take a half while it still has it; `until`: it does not reach the peer, and ends
@@ -143,6 +143,33 @@ impl Takeover<'_> {
         if let Some(LocalHalf { key, .. }) = self.half(name.other()) {
             self.deliver(key, Input::Far(Kind::Bye(CallBye::default())), now);
         }
+    }
+
+    /// The POP that offered a half has ended its call with BYE and billed it, so no CDR is written here.
+    pub(super) fn drop_withdrawn(&mut self, name: Name, from: &PopId, now: Instant) {
+        let Some(key) = self.find_handed(name, from) else { return };
+        let other = match self.find_handed(name.other(), from) {
+            Some(_) => Input::Takeover(TakeoverInput::Moved),
+            None => Input::Far(Kind::Bye(CallBye::default())),
+        };
+        for half in [name, name.other()] {
+            self.guard.waiting.remove(&half);
+            self.guard.to_return.remove(&half);
+        }
+        self.deliver(key, Input::Takeover(TakeoverInput::Moved), now);
+        if let Some(LocalHalf { key, .. }) = self.half(name.other()) {
+            self.deliver(key, other, now);
+        }
+    }
+
+    /// Returns a half that this POP is handing over, or has just handed over.
+    fn find_handed(&self, name: Name, from: &PopId) -> Option<CallKey> {
+        let key = self.half(name)?.key;
+        let is_recent = self.is_moving(key)
+            || self.guard.waiting.contains_key(&name)
+            || self.guard.has_come(name, from);
+        let moved_from = self.calls.get(&key)?.half.record.moved_from.as_ref();
+        (is_recent && moved_from == Some(from)).then_some(key)
     }
 
     /// A half is here for good. Its POP may die before it learns that: neither we nor those that would

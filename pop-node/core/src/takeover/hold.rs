@@ -98,6 +98,10 @@ impl Takeover<'_> {
                 }
                 None => self.resources.counters.refuse(Refusal::BadCapsule),
             },
+            Some(GuardKind::Withdrawn(half)) => match Name::read(Some(&half)) {
+                Some(name) => self.drop_withdrawn(name, &pop, now),
+                None => self.resources.counters.refuse(Refusal::BadCapsule),
+            },
             Some(
                 GuardKind::Open(_)
                 | GuardKind::Ack(_)

@@ -220,6 +220,8 @@ pub(crate) struct TakeoverState {
     arrivals: Vec<Arrival>,
     /// Halves whose peers answer nothing wait here for as long.
     unanswered: Vec<CallKey>,
+    /// So do halves that were billed here while they were offered to that guardian.
+    withdrawn: Vec<(PopId, Name)>,
     /// Counts the halves that takeovers and drains have visited.
     #[cfg(test)]
     pub(crate) visits: std::cell::Cell<usize>,

@@ -205,6 +205,23 @@ fn a_hang_up_while_media_is_awaited_ends_the_call_once() {
 }
 
 #[test]
+fn a_bye_that_reaches_the_old_pop_after_the_peers_have_followed_ends_the_call_once() {
+    for (call, answers) in
+        [(LOCAL, "alice answers pcmu, bob answers pcmu"), (REMOTE, "alice answers pcmu")]
+    {
+        let mut world = talking(call);
+        let before = world.phones["alice"].pop;
+        play(&mut world, &format!("drains fra1, wait 100ms, {answers}, wait 100ms"));
+        world.phones.get_mut("alice").unwrap().pop = before;
+        play(&mut world, "alice hangs up, wait 100ms");
+        assert_eq!(pop(&mut world, "sin1").active_calls(), 0, "{}", world.trace);
+        play(&mut world, "wait 70s");
+        assert_idle(&mut world);
+        assert_eq!(billed(&world).pop, id("fra1"));
+    }
+}
+
+#[test]
 fn peers_that_were_held_silent_or_pausing_move_without_media() {
     let cases: [fn(&mut World) -> &'static str; 3] = [
         |world| {

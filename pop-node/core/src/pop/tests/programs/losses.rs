@@ -127,6 +127,27 @@ fn the_caller_stays_whenever_the_callee_hangs_up_during_a_move() {
 }
 
 #[test]
+fn a_program_that_hangs_up_during_a_drain_is_billed_once() {
+    for begin in [Story::in_menu, Story::placed] {
+        for ms in (0..100).step_by(10) {
+            let mut story = begin();
+            story.play(&format!("drains fra1; wait {ms}ms"));
+            story.say(Kind::Bye(<_>::default()));
+            story.wait(200);
+            let left: usize = story.world.pops.values().map(crate::pop::Pop::active_calls).sum();
+            // A node that has lost the call to the next POP cannot end it.
+            let billed = if story.has_got("alice", &Method::Bye) {
+                assert_eq!(left, 0, "after {ms} ms");
+                story.finish()
+            } else {
+                story.hang_up()
+            };
+            assert_eq!(billed.len(), 1, "after {ms} ms");
+        }
+    }
+}
+
+#[test]
 fn ringing_outlives_the_node_and_a_drain_but_not_the_pop() {
     let mut story = Story::in_menu();
     story.dial(connect(1, &[CAROL]));
