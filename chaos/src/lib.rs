@@ -11,6 +11,7 @@
 //! - [`load`]: calls through a user's own mesh.
 //! - [`drill`]: a fault under calls, written down in a file, and whether the calls survived it.
 
+mod busy;
 pub mod demo;
 pub mod drill;
 pub mod endpoint;

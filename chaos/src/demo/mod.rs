@@ -1,7 +1,6 @@
 //! `chaos demo`: a mesh under live calls, with the console and its chaos panel, a queue and numbers
 //! for softphones. Without a terminal, it runs the drill `region-loss` and prints the result.
 
-mod busy;
 mod console;
 mod conversations;
 mod desk;
@@ -20,6 +19,7 @@ use clap::Args;
 pub use self::console::Console;
 pub use self::plan::QUEUE_NUMBER;
 pub use self::sandbox::Sandbox;
+use crate::busy;
 use crate::drill::{self, Drill};
 use crate::lab::{self, Topology};
 use crate::screen::Screen;

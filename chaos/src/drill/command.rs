@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Result, ensure};
 use clap::Args;
 
-use super::{Settings, TOGETHER_MAX, find, perform, report, shorten, write};
+use super::{Outcome, Settings, TOGETHER_MAX, find, perform, report, shorten, write};
 use crate::lab;
 use crate::screen::Screen;
 
@@ -77,7 +77,12 @@ pub async fn run(options: &Options, screen: &mut Screen) -> Result<bool> {
         bin_dir: options.bin_dir.clone().map_or_else(lab::bin_dir, Ok)?,
         from: options.from.clone(),
     };
-    let outcome = perform(drill, &settings, progress).await?;
+    let (outcome, warning) =
+        crate::busy::monitor(Box::pin(perform(drill, &settings, progress))).await;
+    if let Some(warning) = warning.filter(|_| !outcome.as_ref().is_ok_and(Outcome::holds)) {
+        progress.line(&warning);
+    }
+    let outcome = outcome?;
     if options.json {
         screen.line(&report::json(&outcome).to_string());
     } else {

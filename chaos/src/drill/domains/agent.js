@@ -1,6 +1,8 @@
 // Runs before the workspace, and works it as an agent would. Its microphone echoes its speaker, so a
 // caller who hears their own tone is heard in both directions.
-const audio = new AudioContext();
+// Long buffers at the calls' rate, and none before the first call, spare the shared cores.
+const audio = new AudioContext({ latencyHint: 0.06, sampleRate: 8000 });
+audio.suspend();
 const microphone = audio.createMediaStreamDestination();
 navigator.mediaDevices.getUserMedia = async () => microphone.stream.clone();
 
@@ -39,6 +41,7 @@ setInterval(() => {
     echo?.disconnect();
     echo = audio.createMediaStreamSource(stream);
     echo.connect(microphone);
+    audio.resume();
   }
   for (const text of ["Answer", "Accept", "Done"]) click(text);
   const field = document.querySelector("textarea[aria-label=Reply]");

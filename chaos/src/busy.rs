@@ -9,7 +9,7 @@ const STALL_MAX: Duration = crate::drill::figures::SILENCE;
 const IDLE_PERCENT_MIN: u64 = 20;
 
 /// Runs `work`; also returns a warning if the machine was busy meanwhile.
-pub(super) async fn monitor<T>(work: impl Future<Output = T>) -> (T, Option<String>) {
+pub(crate) async fn monitor<T>(work: impl Future<Output = T>) -> (T, Option<String>) {
     let before = CpuTicks::read();
     let (stop, mut stopped) = tokio::sync::oneshot::channel::<()>();
     // A task of its own, because `work` blocks its thread at times.
@@ -32,12 +32,12 @@ pub(super) async fn monitor<T>(work: impl Future<Output = T>) -> (T, Option<Stri
 fn warning(stall: Duration, idle_percent: Option<u64>) -> Option<String> {
     let evidence = match idle_percent {
         Some(idle) if idle < IDLE_PERCENT_MIN => format!("CPUs {} % in use", 100 - idle),
-        _ if stall > STALL_MAX => format!("the demo stalled for {} ms", stall.as_millis()),
+        _ if stall > STALL_MAX => format!("a stall of {} ms", stall.as_millis()),
         _ => return None,
     };
     Some(format!(
         "This machine was busy ({evidence}), which may have spoiled the result.\n\
-         Stop other work and run the demo again, or try fewer --calls."
+         Stop other work and run it again, or try fewer --calls."
     ))
 }
 
