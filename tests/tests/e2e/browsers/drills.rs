@@ -25,9 +25,10 @@ async fn perform(name: &str, moves: usize, change: impl FnOnce(&mut Drill)) -> R
     Ok(())
 }
 
+/// All 20 calls need an optimised build, so the stage `drills` runs them.
 #[test]
 fn long_pop_kill() {
-    run(perform("browsers-pop-kill", 1, |_| {}));
+    run(perform("browsers-pop-kill", 1, |drill| drill.load.calls = 4));
 }
 
 #[test]
