@@ -408,6 +408,10 @@ impl Turn<'_> {
         }
         let cdr = self.half.closed_record(self.resources.config.id.clone(), cause, status, ended);
         self.hold_record(guarded_as, &cdr, true);
+        // A peer that is out of reach here may still follow to the other POP.
+        if cdr.is_billed_talk() && cause != EndCause::PeerVanished {
+            self.hooks.withdraw_offer(guarded_as);
+        }
         self.resources.records.add(cdr, missing, self.now);
     }
 }

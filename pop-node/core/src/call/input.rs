@@ -73,6 +73,8 @@ pub(crate) enum TakeoverInput {
     HandoverFailed,
     /// The rescue of the half was abandoned at this POP, which hangs up on the peer.
     HandoverAbandoned,
+    /// The POP that offered the half has ended its call and billed it.
+    Withdrawn,
     /// The peer answers nothing here, and follows to no other POP.
     PeerUnreachable,
     /// The half has to leave the inherited addresses of another POP at this time.

@@ -165,6 +165,11 @@ impl Session {
     fn handle_takeover(mut self: Box<Self>, input: TakeoverInput, turn: &mut Turn<'_>) -> State {
         match input {
             TakeoverInput::Moved => return self.leave(turn),
+            TakeoverInput::Withdrawn => {
+                turn.end_secondary_link();
+                turn.send_final(Kind::Bye(<_>::default()));
+                return self.leave(turn);
+            }
             TakeoverInput::HandoverAbandoned => return self.abandon_handover(turn),
             TakeoverInput::PeerUnreachable => return self.end_rescue(turn),
             TakeoverInput::Aborted => return self.abort_move(turn),

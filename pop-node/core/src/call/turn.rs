@@ -18,6 +18,8 @@ pub(crate) trait TakeoverHooks {
     fn knows_call(&self, call: CallId) -> bool;
     /// Returns whether another POP was asked to take this half, and has not reported the result.
     fn is_offered(&self, name: Name) -> bool;
+    /// Takes back the offer of a half, if there is one, because its call has been billed here.
+    fn withdraw_offer(&mut self, name: Name);
     /// Reserves a time for a re-INVITE: carriers take only so many a second.
     fn pace(&mut self, trunk: TrunkId, limits: &Limits, now: Instant) -> Instant;
     /// Returns whether the carrier's rate allows a re-INVITE now. If not, `MayReinvite` follows.

@@ -230,6 +230,12 @@ impl TakeoverHooks for TakeoverState {
         self.handing.contains_key(&name)
     }
 
+    fn withdraw_offer(&mut self, name: Name) {
+        if let Some(HandoverState::Offered(_, guardian)) = self.handing.get(&name) {
+            self.withdrawn.push((guardian.clone(), name));
+        }
+    }
+
     fn pace(&mut self, trunk: TrunkId, limits: &Limits, now: Instant) -> Instant {
         let next = self.pace.entry(trunk).or_insert(now);
         let at = (*next).max(now);
@@ -259,9 +265,6 @@ impl TakeoverHooks for TakeoverState {
     }
 
     fn hold_record(&mut self, name: Name, call: CallId, is_last: bool, now: Instant) -> bool {
-        if is_last && let Some(HandoverState::Offered(_, guardian)) = self.handing.get(&name) {
-            self.withdrawn.push((guardian.clone(), name));
-        }
         self.add_ended(name, call, is_last, now)
     }
 

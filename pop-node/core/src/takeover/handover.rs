@@ -6,7 +6,7 @@ use proto::call::call_message::Kind;
 use proto::call::guard_message::Kind as GuardKind;
 use proto::call::{CallBye, HandoverResult};
 use proto::id::PopId;
-use proto::time::Instant;
+use proto::time::{Duration, Instant};
 
 use super::adopt::{AdoptOptions, LocalHalf, is_urgent};
 use super::drain::REOFFER_DELAY;
@@ -16,6 +16,9 @@ use crate::call::{
     Arrival, Input, NO_MEDIA, Name, RestoredHalf, TakeoverHooks as _, TakeoverInput,
 };
 use crate::resources::{CallKey, Refusal};
+
+/// A withdrawal may cross the result of the handover. After this, the old POP can no longer end the call.
+const WITHDRAWAL_WINDOW: Duration = Duration::from_secs(5);
 
 impl Takeover<'_> {
     /// A POP asks us to take a half while it still has it; `until`: it does not reach the peer, and ends
@@ -147,8 +150,12 @@ impl Takeover<'_> {
 
     /// The POP that offered a half has ended its call with BYE and billed it, so no CDR is written here.
     pub(super) fn drop_withdrawn(&mut self, name: Name, from: &PopId, now: Instant) {
-        let Some(key) = self.find_handed(name, from) else { return };
-        let other = match self.find_handed(name.other(), from) {
+        let Some(key) = self.find_handed(name, from, now) else { return };
+        let other = match self.find_handed(name.other(), from, now) {
+            // That POP may have let go of it already, and then sends no BYE.
+            Some(_) if self.guard.has_come(name.other(), from) => {
+                Input::Takeover(TakeoverInput::HandoverAbandoned)
+            }
             Some(_) => Input::Takeover(TakeoverInput::Moved),
             None => Input::Far(Kind::Bye(CallBye::default())),
         };
@@ -156,20 +163,20 @@ impl Takeover<'_> {
             self.guard.waiting.remove(&half);
             self.guard.to_return.remove(&half);
         }
-        self.deliver(key, Input::Takeover(TakeoverInput::Moved), now);
+        self.deliver(key, Input::Takeover(TakeoverInput::Withdrawn), now);
         if let Some(LocalHalf { key, .. }) = self.half(name.other()) {
             self.deliver(key, other, now);
         }
     }
 
     /// Returns a half that this POP is handing over, or has just handed over.
-    fn find_handed(&self, name: Name, from: &PopId) -> Option<CallKey> {
+    fn find_handed(&self, name: Name, from: &PopId, now: Instant) -> Option<CallKey> {
         let key = self.half(name)?.key;
-        let is_recent = self.is_moving(key)
+        let call = self.calls.get(&key)?;
+        let is_recent = call.is_being_handed_over()
             || self.guard.waiting.contains_key(&name)
-            || self.guard.has_come(name, from);
-        let moved_from = self.calls.get(&key)?.half.record.moved_from.as_ref();
-        (is_recent && moved_from == Some(from)).then_some(key)
+            || self.guard.came.get(&name).is_some_and(|(_, at)| now.since(*at) < WITHDRAWAL_WINDOW);
+        (is_recent && call.half.record.moved_from.as_ref() == Some(from)).then_some(key)
     }
 
     /// A half is here for good. Its POP may die before it learns that: neither we nor those that would

@@ -171,6 +171,11 @@ impl Call {
             && !self.is_rejected()
     }
 
+    pub(crate) fn is_being_handed_over(&self) -> bool {
+        let State::Talking(session) = &self.state else { return false };
+        session.moving.as_ref().is_some_and(|moving| moving.is_requested)
+    }
+
     /// Returns whether its peer is still to be re-INVITEd.
     pub(crate) fn is_moving(&self) -> bool {
         matches!(&self.state, State::Talking(session) if session.moving.is_some())

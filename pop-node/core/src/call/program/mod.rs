@@ -302,6 +302,13 @@ impl Program {
         self.are_taps_due = false;
     }
 
+    fn dismiss_secondary(&mut self, resources: &mut Resources) {
+        if let Some(link) = self.node.secondary.take() {
+            resources.send(&link, Kind::Bye(CallBye::default()));
+            resources.close_link(link);
+        }
+    }
+
     fn follow_in_session(&mut self, session: &mut Session, turn: &mut Turn<'_>) {
         // During a handover two POPs have the half, and must not take the nodes from each other.
         if session.moving.as_ref().is_some_and(|moving| moving.is_requested || !moving.opened) {
@@ -415,10 +422,7 @@ impl Turn<'_> {
         if let Some(screening) = program.screening.take() {
             screening.end(cause, self.resources);
         }
-        if let Some(link) = program.node.secondary.take() {
-            self.resources.send(&link, Kind::Bye(CallBye::default()));
-            self.resources.close_link(link);
-        }
+        program.dismiss_secondary(self.resources);
         self.resources.set_taps(self.half.leg.id, self.half.call_id, &[], &[], self.now);
         let is_ordinary = matches!(
             cause,
@@ -435,6 +439,12 @@ impl Turn<'_> {
             (EndCause::CallerHungUp, true) => EndCause::CalleeHungUp,
             (EndCause::CalleeHungUp, true) => EndCause::CallerHungUp,
             _ => cause,
+        }
+    }
+
+    pub(super) fn end_secondary_link(&mut self) {
+        if let Some(program) = &mut self.half.program {
+            program.dismiss_secondary(self.resources);
         }
     }
 

@@ -113,6 +113,21 @@ fn a_half_that_was_not_offered_is_not_given_up() {
 }
 
 #[test]
+fn a_pop_can_withdraw_only_a_call_that_it_has_just_handed_over() {
+    for (seconds, calls_left) in [(1, 0), (6, 1)] {
+        let mut world = after(LOCAL);
+        let half = capsule(&world, "fra1").half.unwrap();
+        let script = "wait 1s, drains fra1, wait 100ms, alice answers pcmu, bob answers pcmu";
+        super::capacity::play(&mut world, &format!("{script}, wait {seconds}s"));
+        for (sender, calls) in [("iad1", 1), ("fra1", calls_left)] {
+            let stream = feed(&mut world, sender);
+            hears(&mut world, &stream, GuardKind::Withdrawn(half.clone()));
+            assert_eq!(sin1(&world).active_calls(), calls, "{}", world.trace);
+        }
+    }
+}
+
+#[test]
 fn a_later_guardian_cannot_make_an_earlier_one_forget() {
     for (guardians, held) in [(["sin1", "iad1"], 2), (["iad1", "sin1"], 1)] {
         let mut world = after(LOCAL);

@@ -132,12 +132,15 @@ fn a_program_that_hangs_up_during_a_drain_is_billed_once() {
         for ms in (0..100).step_by(10) {
             let mut story = begin();
             story.play(&format!("drains fra1; wait {ms}ms"));
+            let setups = story.world.nodes.setups.len();
             story.say(Kind::Bye(<_>::default()));
             story.wait(200);
             let left: usize = story.world.pops.values().map(crate::pop::Pop::active_calls).sum();
             // A node that has lost the call to the next POP cannot end it.
             let billed = if story.has_got("alice", &Method::Bye) {
                 assert_eq!(left, 0, "after {ms} ms");
+                let is_set_up_again = story.world.nodes.setups.len() > setups;
+                assert!(story.world.nodes.has_ended || !is_set_up_again, "after {ms} ms");
                 story.finish()
             } else {
                 story.hang_up()
