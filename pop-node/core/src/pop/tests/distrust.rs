@@ -4,7 +4,8 @@ use prost::Message as _;
 use proto::call::call_message::Kind;
 use proto::call::guard_message::Kind as GuardKind;
 use proto::call::{
-    CallBye, CallRejoin, Capsule, CapsuleEnd, GuardOpen, Guardian, Handover, HandoverResult,
+    CallBye, CallMessage, CallRejoin, Capsule, CapsuleEnd, GuardMessage, GuardOpen, Guardian,
+    Handover, HandoverResult,
 };
 use proto::id::PopId;
 use proto::time::Duration;
@@ -13,7 +14,7 @@ use super::guarding::{acknowledged, after, capsule, hears, says, talking};
 use super::script::act;
 use super::world::World;
 use crate::pop::Pop;
-use crate::resources::{CallStream, Initiator, Refusal};
+use crate::resources::{CallStream, Initiator, Refusal, StreamEvent};
 
 const LOCAL: &str = "alice calls +4930901820 pcmu\nbob answers pcmu\nalice acks\nwait 1s";
 
@@ -112,18 +113,29 @@ fn a_half_that_was_not_offered_is_not_given_up() {
     );
 }
 
+pub(super) fn withdraw(world: &mut World, from: &str, to: &str, capsule: &Capsule) {
+    let (to, now) = (PopId::new(to).unwrap(), world.now);
+    let half = capsule.half.clone().unwrap();
+    for kind in [GuardKind::Open(GuardOpen { epoch: 1 }), GuardKind::Withdrawn(half)] {
+        let message = CallMessage { kind: Some(Kind::Guard(GuardMessage { kind: Some(kind) })) };
+        world.pop(&to).handle_call_stream(stream(from, 900), StreamEvent::Message(message), now);
+    }
+    world.drain();
+}
+
 #[test]
 fn a_pop_can_withdraw_only_a_call_that_it_has_just_handed_over() {
     for (seconds, calls_left) in [(1, 0), (6, 1)] {
         let mut world = after(LOCAL);
-        let half = capsule(&world, "fra1").half.unwrap();
+        let half = capsule(&world, "fra1");
         let script = "wait 1s, drains fra1, wait 100ms, alice answers pcmu, bob answers pcmu";
         super::capacity::play(&mut world, &format!("{script}, wait {seconds}s"));
         for (sender, calls) in [("iad1", 1), ("fra1", calls_left)] {
-            let stream = feed(&mut world, sender);
-            hears(&mut world, &stream, GuardKind::Withdrawn(half.clone()));
+            withdraw(&mut world, sender, "sin1", &half);
             assert_eq!(sin1(&world).active_calls(), calls, "{}", world.trace);
         }
+        // The old POP has let go of the other party, and cannot hang up on it.
+        assert_eq!(world.trace.matches(": BYE").count(), 1 - calls_left, "{}", world.trace);
     }
 }
 

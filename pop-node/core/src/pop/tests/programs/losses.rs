@@ -3,6 +3,8 @@
 use proto::call::CallTap;
 
 use super::*;
+use crate::pop::tests::distrust::withdraw;
+use crate::pop::tests::guarding::capsule;
 
 #[test]
 fn a_program_goes_on_where_it_stood() {
@@ -132,15 +134,12 @@ fn a_program_that_hangs_up_during_a_drain_is_billed_once() {
         for ms in (0..100).step_by(10) {
             let mut story = begin();
             story.play(&format!("drains fra1; wait {ms}ms"));
-            let setups = story.world.nodes.setups.len();
             story.say(Kind::Bye(<_>::default()));
             story.wait(200);
             let left: usize = story.world.pops.values().map(crate::pop::Pop::active_calls).sum();
             // A node that has lost the call to the next POP cannot end it.
             let billed = if story.has_got("alice", &Method::Bye) {
                 assert_eq!(left, 0, "after {ms} ms");
-                let is_set_up_again = story.world.nodes.setups.len() > setups;
-                assert!(story.world.nodes.has_ended || !is_set_up_again, "after {ms} ms");
                 story.finish()
             } else {
                 story.hang_up()
@@ -148,6 +147,17 @@ fn a_program_that_hangs_up_during_a_drain_is_billed_once() {
             assert_eq!(billed.len(), 1, "after {ms} ms");
         }
     }
+}
+
+#[test]
+fn the_node_learns_that_the_old_pop_has_ended_a_drained_call() {
+    let mut story = Story::in_menu();
+    let half = capsule(&story.world, "fra1");
+    story.play("drains fra1; wait 500ms");
+    assert_eq!((story.world.nodes.setups.len(), story.world.nodes.has_ended), (2, false));
+    withdraw(&mut story.world, "fra1", "iad1", &half);
+    story.wait(100);
+    assert!(story.world.nodes.has_ended && story.world.cdrs.is_empty());
 }
 
 #[test]
