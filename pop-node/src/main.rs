@@ -295,6 +295,10 @@ fn supervise_or_run(file: &File) -> std::io::Result<ExitCode> {
 fn run_file(file: &File, programs_only: bool, link: Option<SupervisorLink>) -> ExitCode {
     let config = Config::load(&file.config);
     let pop = config.as_ref().ok().filter(|config| config.is_pop && !programs_only);
+    if pop.is_none() {
+        // Huge pages speed up a POP's call setup. An app node gains little for the memory that they take.
+        let _ = nix::sys::prctl::set_thp_disable(true);
+    }
     let kernel = pop.map(KernelRelay::start);
     // Before the first thread starts, because each has capabilities of its own.
     let given_up = capabilities::give_up();

@@ -128,6 +128,8 @@ async fn measure_idle(cloud: &Cloud) -> Result<()> {
     let percent = (ticks()? - before) / PERIOD.as_secs_f64();
     let mib = sum("smaps_rollup", "/^Pss:/ { print $2 }")? / 1024.0;
     println!("the idle host uses {mib:.0} MiB (PSS) and {percent:.1} % of a core");
+    let code = sum("smaps_rollup", "/^Pss_File:/ { print $2 }")? / 1024.0;
+    println!("{code:.0} MiB of that are files, mostly the programs");
     ensure!(mib <= 500.0);
     Ok(())
 }
