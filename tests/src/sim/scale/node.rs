@@ -25,7 +25,7 @@ use super::{
 const SIP_QUEUE_MAX: usize = 2_048;
 /// The inputs and commands of one leg from INVITE to BYE. Each costs an equal part of `setup_us_per_leg`.
 /// It is fitted at 10,000 calls, so the signaling load only tests the plan at other sizes.
-const STEPS_PER_LEG: f64 = 48.0;
+const STEPS_PER_LEG: f64 = 54.0;
 /// Those of one leg that is taken over. The rest of `takeover_us_per_leg` is charged when it is adopted.
 const STEPS_PER_TAKEOVER: f64 = 59.0;
 /// A carrier repeats a message that the POP has dropped, with these delays (RFC 3261 §17.1.1.2).
