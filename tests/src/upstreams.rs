@@ -146,10 +146,11 @@ impl Upstreams {
 
     /// Waits until what fra1 knows of BGP is so.
     pub async fn until_bgp(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Result<()> {
-        eventually(what, TIMEOUT, async || {
+        let held = eventually(what, TIMEOUT, async || {
             Ok(holds(&serde_json::from_str(&self.page("/bgp").await?)?).then_some(()))
-        })
-        .await
+        });
+        let Err(error) = held.await else { return Ok(()) };
+        Err(error.context(self.page("/bgp").await?))
     }
 
     /// Which of fra1's upstreams media leaves by; `None`: by neither.
