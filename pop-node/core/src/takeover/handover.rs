@@ -150,20 +150,24 @@ impl Takeover<'_> {
 
     /// The POP that offered a half has ended its call with BYE and billed it, so no CDR is written here.
     pub(super) fn drop_withdrawn(&mut self, name: Name, from: &PopId, now: Instant) {
-        let Some(key) = self.find_handed(name, from, now) else { return };
+        // It is gone if its peer has rejected the re-INVITE, but the other half may still be here.
+        let key = self.find_handed(name, from, now);
         let other = match self.find_handed(name.other(), from, now) {
             // That POP may have let go of it already, and then sends no BYE.
             Some(_) if self.guard.has_come(name.other(), from) => {
                 Input::Takeover(TakeoverInput::HandoverAbandoned)
             }
             Some(_) => Input::Takeover(TakeoverInput::Moved),
-            None => Input::Far(Kind::Bye(CallBye::default())),
+            None if key.is_some() => Input::Far(Kind::Bye(CallBye::default())),
+            None => return,
         };
         for half in [name, name.other()] {
             self.guard.waiting.remove(&half);
             self.guard.to_return.remove(&half);
         }
-        self.deliver(key, Input::Takeover(TakeoverInput::Withdrawn), now);
+        if let Some(key) = key {
+            self.deliver(key, Input::Takeover(TakeoverInput::Withdrawn), now);
+        }
         if let Some(LocalHalf { key, .. }) = self.half(name.other()) {
             self.deliver(key, other, now);
         }

@@ -222,6 +222,19 @@ fn a_bye_that_reaches_the_old_pop_after_the_peers_have_followed_ends_the_call_on
 }
 
 #[test]
+fn a_bye_that_crosses_a_drain_closes_the_leg_that_has_already_moved() {
+    let mut world = talking(LOCAL);
+    let before = world.phones["alice"].pop;
+    play(&mut world, "drains fra1, wait 100ms, bob answers pcmu, alice rejects 481");
+    world.phones.get_mut("alice").unwrap().pop = before;
+    play(&mut world, "alice hangs up, wait 200ms");
+    assert_eq!(pop(&mut world, "sin1").calls.values().count(), 0, "{}", world.trace);
+    play(&mut world, "wait 70s");
+    assert_idle(&mut world);
+    assert_eq!(billed(&world).pop, id("fra1"));
+}
+
+#[test]
 fn peers_that_were_held_silent_or_pausing_move_without_media() {
     let cases: [fn(&mut World) -> &'static str; 3] = [
         |world| {
