@@ -296,7 +296,7 @@ fn run_file(file: &File, programs_only: bool, link: Option<SupervisorLink>) -> E
     let config = Config::load(&file.config);
     let pop = config.as_ref().ok().filter(|config| config.is_pop && !programs_only);
     if pop.is_none() {
-        // Huge pages speed up a POP's call setup. An app node gains little for the memory that they take.
+        // Huge pages cost memory, so only a POP keeps them: they speed up its call setup.
         let _ = nix::sys::prctl::set_thp_disable(true);
     }
     let kernel = pop.map(KernelRelay::start);
