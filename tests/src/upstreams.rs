@@ -150,7 +150,7 @@ impl Upstreams {
             Ok(holds(&serde_json::from_str(&self.page("/bgp").await?)?).then_some(()))
         });
         let Err(error) = held.await else { return Ok(()) };
-        Err(error.context(self.page("/bgp").await?))
+        Err(error.context(self.page("/bgp").await.unwrap_or_default()))
     }
 
     /// Which of fra1's upstreams media leaves by; `None`: by neither.
