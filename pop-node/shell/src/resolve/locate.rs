@@ -21,8 +21,8 @@ const SERVERS_MAX: usize = 16;
 /// One name gives at most this many addresses of each family: a POP may speak only one.
 const ADDRESSES_MAX: usize = 16;
 /// All questions together may take this long: a caller hears nothing meanwhile. What was found by
-/// then is used.
-const LOCATE_TIMEOUT: Duration = Duration::from_secs(3);
+/// then is used, so it must reach the call before the default of `first_response_ms` ends that.
+pub(super) const LOCATE_TIMEOUT: Duration = Duration::from_millis(2_800);
 /// One question may take this long. That leaves the time to go on without its answer.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Few names have NAPTR records, and some name servers drop the question.

@@ -234,3 +234,8 @@ async fn what_was_found_serves_when_the_time_is_over() {
     assert!(Resolver { answers, ..resolver }.ask(query("sbc.example", 0)).is_none());
     assert_eq!(answered.recv().await.unwrap().result, Ok(vec!["127.0.0.3:5060".parse().unwrap()]));
 }
+
+#[test]
+fn what_was_found_reaches_the_call_before_it_gives_up() {
+    assert!(locate::LOCATE_TIMEOUT < pop_core::pop::Timing::default().first_response);
+}
