@@ -45,6 +45,12 @@ test("a call keeps its start through a hold and a chat, but not into its wrap-up
   assert.equal(startOf(reduce(state, items(next)), next), 50);
 });
 
+test("a direct call starts when it is first active", () => {
+  const active = (id: string, now: number): Action => ({ type: "direct call", id, now });
+  assert.equal(run(active("a", 10), items(), active("a", 20)).answered?.at, 10);
+  assert.equal(run(active("a", 10), active("b", 30)).answered?.at, 30);
+});
+
 test("a step is remembered as long as its ticket", () => {
   const begun = run(
     items(CHAT),

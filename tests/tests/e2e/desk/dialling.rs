@@ -71,6 +71,7 @@ fn an_agent_reaches_911_is_warned_of_a_listed_number_and_learns_why_a_transfer_f
         dial(&page, "911").await?;
         await_call(&carrier, "911").await?;
         shows(&page, "Call with 911.*On a direct call").await?;
+        page.wait_for("document.querySelector('.softphone time')?.innerText > '0:01'").await?;
         inspect(&page, "desk-phone-direct").await?;
         click(&page, "End call").await?;
         await_status(&page, "Available").await?;

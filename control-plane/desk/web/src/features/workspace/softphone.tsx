@@ -7,7 +7,7 @@ import { duration } from "../../platform/format";
 import { t } from "../../platform/language";
 import { customerOf, isCall, isWrappingUp } from "../../records/tickets/items";
 import { stateOf } from "../../records/tickets/names";
-import { command, liveCallOf, startOf, useAgent } from "../../records/tickets/phone";
+import { command, liveCallOf, startOf, useAgent, usePhoneState } from "../../records/tickets/phone";
 import { Connection } from "./connection";
 import { Controls, controlsCall } from "./controls";
 import { DevicesDialog } from "./devices";
@@ -41,6 +41,29 @@ function Party({ agent, item }: { agent: Agent; item: Item }) {
   );
 }
 
+function DirectParty({ agent, call }: { agent: Agent; call?: CallControls }) {
+  const { answered } = usePhoneState();
+  useNow();
+  return (
+    <>
+      <span class="avatar ok">
+        <Icon name="phone" />
+      </span>
+      <div class="truncate" role="status">
+        <bdi class="medium">
+          {call?.state === "calling" ? t("Calling {0}", call.peer) : call?.peer}
+        </bdi>
+        {call?.state === "active" && (
+          <p class="small muted">{call.isHeld ? t("On hold") : t("On call")}</p>
+        )}
+      </div>
+      {answered && answered.ticket === call?.id && (
+        <time class="push">{duration(agent.now() - answered.at)}</time>
+      )}
+    </>
+  );
+}
+
 const Bar = ({ agent, item, call }: { agent: Agent; item?: Item; call?: CallControls }) => (
   <section class="softphone" aria-label={t("Phone")} data-state={item?.state ?? call?.state}>
     <div class="party row">
@@ -49,19 +72,7 @@ const Bar = ({ agent, item, call }: { agent: Agent; item?: Item; call?: CallCont
           <Party agent={agent} item={item} />
         </Boundary>
       ) : (
-        <>
-          <span class="avatar ok">
-            <Icon name="phone" />
-          </span>
-          <div class="truncate" role="status">
-            <bdi class="medium">
-              {call?.state === "calling" ? t("Calling {0}", call.peer) : call?.peer}
-            </bdi>
-            {call?.state === "active" && (
-              <p class="small muted">{call.isHeld ? t("On hold") : t("On call")}</p>
-            )}
-          </div>
-        </>
+        <DirectParty agent={agent} call={call} />
       )}
     </div>
     <div class="controls row">

@@ -125,6 +125,9 @@ async function connect(): Promise<Agent> {
     phoneState = phone?.state;
     signalOffers(created);
     dispatch({ type: "items", items: created.state?.items ?? [] });
+    const call = liveCallOf(created);
+    if (call?.state === "active" && !call.ticket)
+      dispatch({ type: "direct call", id: call.id, now: created.now() });
     showFailures();
     updateAvailability();
     helpOlderNodes(created);

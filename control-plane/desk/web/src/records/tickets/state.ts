@@ -5,7 +5,7 @@ export interface State {
   waiting: WaitingTicket[];
   /** Why the last command or call failed. */
   refusal: string;
-  /** When the last call began, which its item forgets at each hold. */
+  /** When the last call began, which its item forgets at each hold. A direct call's id stands for a ticket. */
   answered?: { ticket: string; at: number };
   /** The extension of the number that was called last, which is dialled by DTMF. */
   extension?: { number: string; digits: string };
@@ -32,6 +32,7 @@ interface Notes {
 
 export type Action =
   | { type: "items"; items: Item[] }
+  | { type: "direct call"; id: string; now: number }
   | { type: "waiting"; tickets: WaitingTicket[] }
   | { type: "refusal"; message: string }
   | { type: "extension"; extension?: State["extension"] }
@@ -46,6 +47,9 @@ export function reduce(state: State, action: Action): State {
   switch (action.type) {
     case "items":
       return followItems(state, action.items);
+    case "direct call":
+      if (state.answered?.ticket === action.id) return state;
+      return { ...state, answered: { ticket: action.id, at: action.now } };
     case "waiting":
       return { ...state, waiting: action.tickets };
     case "refusal":
