@@ -84,8 +84,9 @@ impl Run<'_> {
     async fn grant_roles(&self, script: &Script<'_>) -> Result<()> {
         let Settings { tenant, admin, .. } = &self.host.settings;
         let role = format!("desk-{tenant}");
-        let put = format!("roles put {role} --grant read:pops --description");
-        let description = ["Lets desk list the POPs that pages connect to".to_owned()];
+        let menu = self.host.settings.menu();
+        let put = format!("roles put {role} --grant read:pops,apps/{menu} --description");
+        let description = ["Lets desk list the POPs and check its menu".to_owned()];
         script.create(&format!("roles get {role}"), &put, &description).await?;
         script.write(&format!("roles bind service/{role} {role}"), &[]).await?;
         script.write("roles bind", &[format!("user/{admin}"), "admin".into()]).await.map(drop)

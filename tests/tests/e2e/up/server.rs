@@ -82,6 +82,7 @@ fn two_commands_lead_to_answered_calls_behind_nat() {
         assert_eq!(cloud.on(1, key)?, "/var/lib/voxmesh-signer/ca.key\n");
         assert_eq!(changed_by(&cloud, "meshctl up")?, "");
         measure_idle(&cloud).await?;
+        expect(&cloud.on(1, "desk check")?, &["menu: main-line has no other address"])?;
 
         cloud.on(1, "ip address flush dev eth0; ip address add 10.0.1.6/24 dev eth0; ip route add default via 10.0.1.1")?;
         cloud.translate("10.0.1.6", "203.0.113.6")?;
