@@ -147,6 +147,14 @@ groups:
           summary: "a certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           runbook: docs/reference/alerts.md#voxmeshcertificateending
 
+      - alert: VoxmeshWebCertificateEnding
+        expr: proxy_certificate_expiry_timestamp_seconds - time() < 10 * 86400
+        for: 10m
+        labels: { severity: ticket, doctor: proxy_certificate }
+        annotations:
+          summary: "the certificate for {{ $labels.name }} at {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          runbook: docs/reference/alerts.md#voxmeshwebcertificateending
+
       - alert: VoxmeshBackupLate
         expr: min(control_backup_lag_seconds) > 60
         for: 10m

@@ -37,6 +37,11 @@ scrape_configs:
   #   static_configs:
   #     - targets: ["10.0.0.21:9445"]
 
+  # The HTTPS proxy serves its metrics at `admin` of proxy.toml.
+  # - job_name: voxmesh-proxy
+  #   static_configs:
+  #     - targets: ["10.0.0.1:9092"]
+
   - job_name: voxmesh-control
     static_configs:
       - targets: ["10.0.0.11:9090"]
