@@ -388,7 +388,9 @@ fn long_two_hosts_with_two_members_each_make_one_site() {
         expect(&cloud.on(1, "meshctl trunks list")?, &["fra1 fra1-2 ams1 ams1-2"])?;
         let local = SocketAddr::new(CARRIER.parse()?, 5062);
         let caller = Sipp::caller("caller", local, "203.0.113.4:5102".parse()?, NUMBER, 1);
-        ensure!(caller.start(cloud.dir())?.finish(TIMEOUT).await?.successful == 1);
+        let outcome = caller.start(cloud.dir())?.finish(TIMEOUT).await?;
+        let why = "cat caller.errors; journalctl -u pop-node@2";
+        ensure!(outcome.successful == 1, "{}", cloud.on(4, why)?);
         expect(&cloud.on(4, "meshctl up")?, &["nothing had to be restarted"])?;
         expect(&cloud.on(4, "meshctl up --members 1")?, &["ams1-2 no longer runs"])?;
         cloud.refused(4, "systemctl is-active pop-node@2").map(drop)
