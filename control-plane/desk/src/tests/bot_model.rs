@@ -262,6 +262,21 @@ fn embeddings(request: &str, _: &[String]) -> (u16, Value) {
     )
 }
 
+/// Ignores call ids, UUIDs and times in milliseconds, which contain any four digits now and then.
+fn has_digits(text: &str, digits: &str) -> bool {
+    text.split(|it: char| !it.is_ascii_hexdigit() && it != '-')
+        .any(|word| word.contains(digits) && ![13, 32, 36].contains(&word.len()))
+}
+
+#[test]
+fn card_digits_are_found_in_any_grouping_but_not_in_times_and_ids() {
+    for card in ["8689", "8689 9855", "4556737586899855", "4556-7375-8689-9855"] {
+        assert!(has_digits(&json!({ "text": card }).to_string(), "8689"), "{card}");
+    }
+    let row = json!({ "at": 1_799_060_478_689_u64, "id": "01a2e05c-5aa6-756c-8689-ef5bcdc1c961" });
+    assert!(!has_digits(&row.to_string(), "8689"));
+}
+
 #[tokio::test]
 async fn a_command_is_found_by_meaning_and_a_card_number_reaches_no_engine() {
     let (chat_url, prompts) = mock(|_, _| completion("{}")).await;
@@ -291,13 +306,13 @@ async fn a_command_is_found_by_meaning_and_a_card_number_reaches_no_engine() {
         for mut customer in Customer::both(&site, number).await {
             for part in parts {
                 customer.say(part).await;
-                assert!(!customer.document.contains("9855"), "{}", customer.document);
+                assert!(!has_digits(&customer.document, "9855"), "{}", customer.document);
             }
             assert!(!customer.is_caller() || customer.note().await.contains("card data"));
             customer.say("Hello, anybody there at all?").await;
             let id = site.newest_conversation().await;
             let stored = site.api.get(&format!("/v1/conversations/{id}")).await.to_string();
-            assert!(!stored.contains("8689"), "{stored}");
+            assert!(!has_digits(&stored, "8689"), "{stored}");
         }
     }
     let mut caller = Customer::call(&site, 40).await;
