@@ -262,15 +262,17 @@ fn embeddings(request: &str, _: &[String]) -> (u16, Value) {
     )
 }
 
-/// Ignores call ids, UUIDs and times in milliseconds, which contain any four digits now and then.
+/// Ignores UUIDs and times in milliseconds, which contain any four digits now and then.
 fn has_digits(text: &str, digits: &str) -> bool {
+    let is_time = |word: &str| word.len() == 13 && word.starts_with('1');
+    let is_uuid = |word: &str| word.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
     text.split(|it: char| !it.is_ascii_hexdigit() && it != '-')
-        .any(|word| word.contains(digits) && ![13, 32, 36].contains(&word.len()))
+        .any(|word| word.contains(digits) && !is_time(word) && !is_uuid(word))
 }
 
 #[test]
 fn card_digits_are_found_in_any_grouping_but_not_in_times_and_ids() {
-    for card in ["8689", "8689 9855", "4556737586899855", "4556-7375-8689-9855"] {
+    for card in ["8689", "8689 9855", "4556737586899", "4556737586899855", "4556-7375-8689-9855"] {
         assert!(has_digits(&json!({ "text": card }).to_string(), "8689"), "{card}");
     }
     let row = json!({ "at": 1_799_060_478_689_u64, "id": "01a2e05c-5aa6-756c-8689-ef5bcdc1c961" });
