@@ -1,5 +1,5 @@
 # For a cluster that replaces its nodes. The host files are from the `meshctl init` in docs/guides/kubernetes.md.
-image: registry.example.com/voxmesh:0.4.0
+image: registry.example.com/voxmesh:0.5.0
 controlNodes:
   - name: control-1
     secret: control-1

@@ -1,6 +1,6 @@
 # For: meshctl init --mesh acme --with shared-port --gateway https://console.example.com
 #        --host fra1,eu,192.0.2.1 --host fra2,eu,192.0.2.2 --host fra3,eu,192.0.2.3
-image: registry.example.com/voxmesh:0.4.0
+image: registry.example.com/voxmesh:0.5.0
 controlNodes:
   - { name: control-1, node: worker-1, secret: fra1 }
   - { name: control-2, node: worker-2, secret: fra2 }

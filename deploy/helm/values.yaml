@@ -1,7 +1,7 @@
 # See docs/guides/kubernetes.md. example.yaml has the values of a mesh on three fixed nodes, and
 # example-managed.yaml those for a cluster that replaces its nodes.
 
-# Required: the image in your registry, such as registry.example.com/voxmesh:0.4.0.
+# Required: the image in your registry, such as registry.example.com/voxmesh:0.5.0.
 image: ""
 imagePullSecrets: []
 
