@@ -70,6 +70,15 @@ pub async fn go(page: &Page, path: &str) -> Result<()> {
     page.run(&format!("[{change}, dispatchEvent(new PopStateEvent('popstate'))]")).await
 }
 
+/// Clicks the last button or link whose text begins so.
+pub async fn click(page: &Page, text: &str) -> Result<()> {
+    let find = format!(
+        "[...document.querySelectorAll('button, a')].findLast((it) => it.innerText.trim().startsWith({text:?}) && !it.disabled)"
+    );
+    page.wait_for(&find).await?;
+    page.run(&format!("{find}.click()")).await
+}
+
 /// Waits until the visible text matches a regular expression, in which `.` also matches newlines.
 pub async fn shows(page: &Page, pattern: &str) -> Result<()> {
     let matches = format!("new RegExp({}, 's').test(document.body.innerText)", json!(pattern));

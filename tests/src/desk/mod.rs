@@ -6,6 +6,7 @@ pub mod mail;
 pub mod outbound;
 pub mod sms;
 pub mod speech;
+pub mod widget;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

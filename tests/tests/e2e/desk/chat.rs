@@ -3,43 +3,14 @@
 use anyhow::{Result, ensure};
 use chaos::demo::Sandbox;
 use chaos::lab::{Topology, bin_dir};
-use chaos::peers::browser::{Browser, BrowserOptions, Engine, Page};
+use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use serde_json::json;
-use tests::console::{self, go, has_loaded, shows};
+use tests::console::{go, has_loaded, shows};
+use tests::desk::widget::{FRAME, open_widget, type_into, widget_shows, write};
 
 use super::page::{click, fill, fill_toml, open, submit};
 use crate::console::pages::{inspect, load_axe, visit};
 use crate::run;
-
-pub(crate) const FRAME: &str = "document.querySelector('iframe').contentDocument";
-
-async fn open_widget(browser: &Browser, url: &str, language: &str) -> Result<Page> {
-    let page = console::open_blank(browser).await?;
-    page.command(
-        "Emulation.setUserAgentOverride",
-        json!({ "userAgent": "", "acceptLanguage": language }),
-    )
-    .await?;
-    page.navigate(url).await?;
-    page.click("#voxmesh-chat").await?;
-    Ok(page)
-}
-
-pub(crate) async fn widget_shows(page: &Page, text: &str) -> Result<()> {
-    page.wait_for(&format!("{FRAME}.body.innerText.includes({})", json!(text))).await
-}
-
-pub(crate) async fn type_into(page: &Page, field: &str, text: &str) -> Result<()> {
-    page.wait_for(&format!("({FRAME}.querySelector('{field}').focus(), true)")).await?;
-    page.command("Input.insertText", json!({ "text": text })).await.map(drop)
-}
-
-/// Types with the keyboard, and waits for a text in the widget.
-pub(crate) async fn write(page: &Page, text: &str, expected: &str) -> Result<()> {
-    type_into(page, "textarea", text).await?;
-    page.command("Input.dispatchKeyEvent", json!({ "type": "keyDown", "key": "Enter" })).await?;
-    widget_shows(page, expected).await
-}
 
 #[test]
 fn a_message_in_the_demos_widget_reaches_the_workspace_and_the_bot_opens_a_case() {

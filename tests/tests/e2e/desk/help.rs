@@ -4,9 +4,9 @@ use anyhow::{Context as _, Result, ensure};
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use serde_json::json;
 use tests::console::{self, go, shows};
+use tests::desk::widget::{FRAME, widget_shows, write};
 use tests::desk::{Api, init_alone};
 
-use super::chat::{FRAME, widget_shows, write};
 use super::page::{click, fill};
 use crate::console::pages::{inspect, load_axe};
 use crate::run;

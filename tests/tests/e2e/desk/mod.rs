@@ -5,7 +5,7 @@ mod bot_page;
 mod callbacks;
 pub(crate) mod campaigns;
 mod channels;
-pub(crate) mod chat;
+mod chat;
 mod console;
 mod diagnosis;
 mod dialling;

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use chaos::peers::browser::{Browser, Page};
 use serde_json::json;
+pub(crate) use tests::console::click;
 use tests::console::{self, shows};
 use tests::desk::Api;
 
@@ -28,15 +29,6 @@ pub(super) async fn open(browser: &Browser, link: &str) -> Result<Page> {
     let page = console::open(browser, link).await?;
     load_axe(&page).await?;
     Ok(page)
-}
-
-/// Clicks the last button or link whose text begins so.
-pub(crate) async fn click(page: &Page, text: &str) -> Result<()> {
-    let find = format!(
-        "[...document.querySelectorAll('button, a')].findLast((it) => it.innerText.trim().startsWith({text:?}) && !it.disabled)"
-    );
-    page.wait_for(&find).await?;
-    page.run(&format!("{find}.click()")).await
 }
 
 pub(crate) async fn fill(page: &Page, selector: &str, value: &str) -> Result<()> {

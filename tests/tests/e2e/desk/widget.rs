@@ -8,9 +8,9 @@ use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use serde_json::json;
 use tests::console;
 use tests::desk::mail::MailServer;
+use tests::desk::widget::{FRAME, type_into, widget_shows, write};
 use tests::desk::{Api, HOTLINE, init, serve_http, start_mesh};
 
-use super::chat::{FRAME, type_into, widget_shows, write};
 use crate::console::pages::{inspect, load_axe};
 use crate::run;
 

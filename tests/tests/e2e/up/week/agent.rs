@@ -3,12 +3,12 @@
 use anyhow::{Result, ensure};
 use tests::console::shows;
 use tests::desk::CUSTOMER;
+use tests::desk::widget::{FRAME, type_into, widget_shows, write};
 
 use super::administrator::ARTICLE;
 use super::company::{Company, leave, open, reply};
 use super::customer::{EMAIL, NAME, TEXTS};
 use crate::desk::campaigns::finish_call;
-use crate::desk::chat::{FRAME, type_into, widget_shows, write};
 use crate::desk::page::{click, fill, open_row, submit};
 
 async fn answer(Company { agent, customer, .. }: &Company, caller: &str) -> Result<()> {

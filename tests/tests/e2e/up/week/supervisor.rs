@@ -3,10 +3,10 @@
 use anyhow::Result;
 use chaos::peers::eventually;
 use tests::console::shows;
+use tests::desk::widget::{widget_shows, write};
 
 use super::company::{Company, leave, open, reply, search};
 use super::customer::{NAME, TEXTS};
-use crate::desk::chat::{widget_shows, write};
 use crate::desk::page::{click, open_row};
 use crate::machine::TIMEOUT;
 
