@@ -22,7 +22,12 @@ fn pop(pop: &Pop) -> Value {
         "overlay_address": pop.overlay_address, "sip_addresses": pop.sip_addresses,
         "fenced": pop.fenced, "cordoned": pop.cordoned, "draining": pop.draining,
         "sickness": pop.sickness.as_ref().map(word),
+        "site": unless_empty(&pop.site), "web_url": unless_empty(&pop.web_url),
     })
+}
+
+fn unless_empty(text: &str) -> Option<&str> {
+    Some(text).filter(|text| !text.is_empty())
 }
 
 /// The value of an enum as `meshctl` spells it.

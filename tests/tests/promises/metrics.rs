@@ -1,5 +1,5 @@
-//! The metrics of the nodes and of desk. They are read from the sources, because a scrape lacks
-//! what has not happened yet; what a scrape does show is held by `scripts`.
+//! The metrics of the nodes, desk and the proxy. They are read from the sources, because a scrape
+//! lacks what has not happened yet; what a scrape does show is held by `scripts`.
 
 use std::fs;
 use std::path::Path;
@@ -63,14 +63,23 @@ fn sources(directory: &Path) -> String {
     text
 }
 
-#[test]
-fn no_metric_of_desk_is_gone() {
-    let now = sources(&tests::root().join("control-plane/desk"));
-    hold_since("0.3.0", |release| {
-        let then = read(&release.join("recorded/desk-metrics.txt"));
+fn hold_in_sources(first: &str, recording: &str, directory: &str) {
+    let now = sources(&tests::root().join(directory));
+    hold_since(first, |release| {
+        let then = read(&release.join("recorded").join(recording));
         let gone = then.lines().filter(|name| !now.contains(&format!("\"{name}\"")));
         gone.map(|name| format!("{name} is gone")).collect()
     });
+}
+
+#[test]
+fn no_metric_of_desk_is_gone() {
+    hold_in_sources("0.3.0", "desk-metrics.txt", "control-plane/desk");
+}
+
+#[test]
+fn no_metric_of_the_proxy_is_gone() {
+    hold_in_sources("0.4.0", "proxy-metrics.txt", "control-plane/meshctl/src/proxy");
 }
 
 #[test]

@@ -10,8 +10,8 @@ use crate::commands::PROGRAMS;
 use crate::json::{fields_lost, values_lost};
 use crate::{FIRST_RELEASE, hold_since, read};
 
-/// Each release's `mesh.sh` and `lab.sh` extend those of the one before, so the daily run begins here.
-const FIRST_DAILY_RELEASE: &str = "0.3.0";
+/// Each release's scripts extend those of the one before, so only the long tests replay the earlier ones.
+const NEWEST_RELEASE: &str = "0.4.0";
 
 /// The scripts of all releases use the same addresses.
 static ADDRESSES: Mutex<()> = Mutex::new(());
@@ -34,14 +34,23 @@ pub(crate) fn answers(file: &Path) -> Vec<(String, Value)> {
 fn replay(first: &str, words: &[&str], lost: fn(&str, &Value, &Value) -> Vec<String>) {
     let _alone = ADDRESSES.lock().unwrap_or_else(PoisonError::into_inner);
     let programs = chaos::lab::bin_dir().unwrap();
-    let needed: &[&str] = if words[0].starts_with("desk") { &["desk"] } else { &PROGRAMS };
+    let needed: &[&str] = match words[0] {
+        "desk" | "desk-open" => &["desk"],
+        "host" | "host-open" => &["meshctl", "control-plane", "pop-node", "desk"],
+        _ => &PROGRAMS,
+    };
     for program in needed {
         // Otherwise an installed one would be tested.
         assert!(programs.join(program).exists(), "{program} is not built: run `cargo build`");
     }
     hold_since(first, |release| {
         let dir = tempfile::tempdir().unwrap();
-        let output = Command::new("bash")
+        let mut command = Command::new("bash");
+        if words[0] == "desk-open" {
+            // The script of 0.3.0 would take the clock of a test under faketime for its own.
+            command.env_remove("FAKETIME").env_remove("FAKETIME_SHARED").env_remove("LD_PRELOAD");
+        }
+        let output = command
             .arg(release.join(format!("{}.sh", words[0])))
             .args(&words[1..])
             .env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap()))
@@ -66,18 +75,19 @@ fn replay(first: &str, words: &[&str], lost: fn(&str, &Value, &Value) -> Vec<Str
 
 #[test]
 fn an_operators_script_and_files_are_taken_and_get_all_their_fields() {
-    replay(FIRST_DAILY_RELEASE, &["mesh"], fields_lost);
+    replay(NEWEST_RELEASE, &["mesh"], fields_lost);
 }
 
 #[test]
 fn drills_and_labs_are_taken_and_get_all_their_fields() {
-    replay(FIRST_DAILY_RELEASE, &["lab"], fields_lost);
+    replay(NEWEST_RELEASE, &["lab"], fields_lost);
 }
 
 #[test]
 fn long_the_scripts_and_labs_of_every_release_get_all_their_fields() {
     replay(FIRST_RELEASE, &["mesh"], fields_lost);
     replay(FIRST_RELEASE, &["lab"], fields_lost);
+    replay("0.3.0", &["desk", "sqlite"], fields_lost);
 }
 
 #[test]
@@ -121,8 +131,13 @@ fn pending_callbacks_and_voicemail_are_delivered_unchanged() {
 }
 
 #[test]
+fn a_provisional_cdr_is_exported_unchanged() {
+    replay("0.4.0", &["open", "provisional"], values_lost);
+}
+
+#[test]
 fn desk_on_sqlite_takes_a_script_and_gives_all_its_fields() {
-    replay("0.3.0", &["desk", "sqlite"], fields_lost);
+    replay(NEWEST_RELEASE, &["desk", "sqlite"], fields_lost);
 }
 
 #[test]
@@ -143,4 +158,24 @@ fn desks_postgres_database_and_files_open_whole() {
 #[test]
 fn desks_backup_opens_whole() {
     replay("0.3.0", &["desk-open", "backup"], values_lost);
+}
+
+#[test]
+fn desks_journal_adds_later_changes_to_a_backup() {
+    replay("0.4.0", &["desk-open", "journal"], values_lost);
+}
+
+#[test]
+fn a_host_takes_a_script_and_gives_all_its_fields() {
+    replay("0.4.0", &["host"], fields_lost);
+}
+
+#[test]
+fn a_hosts_directory_starts_whole() {
+    replay("0.4.0", &["host-open", "directory"], values_lost);
+}
+
+#[test]
+fn a_hosts_backup_is_restored_whole() {
+    replay("0.4.0", &["host-open", "backup"], values_lost);
 }
