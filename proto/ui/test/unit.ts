@@ -1,1 +1,2 @@
+import "./random";
 import "./query.test";
