@@ -28,10 +28,6 @@ test("a change concerns the queries that show its kind and its id", () => {
   assert.deepEqual(refreshed({ kind: "call", id: "1" }), []);
 });
 
-test("a change from an older instance has no kind, and is matched by its id", () => {
-  assert.deepEqual(refreshed({ kind: "", id: "12" }), [CALL, TRANSCRIPT]);
-});
-
 test("the stream names the ids of the queries and listeners, and the kinds that are followed", () => {
   followsKind("GET /v1/labels", "label");
   const heard: string[] = [];

@@ -167,8 +167,8 @@ function start() {
   function draw() {
     const { chat, notice, unsent } = view;
     if (chat) {
-      document.body.style.setProperty("--brand", chat.style?.color ?? "#3b55d9");
-      document.body.style.setProperty("--on-brand", chat.style?.text_color ?? "#fff");
+      document.body.style.setProperty("--brand", chat.style.color);
+      document.body.style.setProperty("--on-brand", chat.style.text_color);
     }
     const { key, build } = heading();
     const count = scroller.textContent?.length;

@@ -18,37 +18,36 @@ export interface Message {
   id: string;
   is_own: boolean;
   is_automatic: boolean;
-  is_unread?: boolean;
+  is_unread: boolean;
   /** Its conversation has ended. */
-  is_last?: boolean;
+  is_last: boolean;
   author: string | null;
   at: number;
   text: string;
   choices: string[];
-  files: { name: string; is_image: boolean; is_refused?: boolean; url: string }[];
+  files: { name: string; is_image: boolean; is_refused: boolean; url: string }[];
 }
 
 export type Period = [start: number, end: number];
 
-/** An instance of 0.3.0 sends none of the optional fields. */
 export interface Chat {
   version: string;
   title: string;
   welcome: string | null;
-  style?: Style;
-  logo?: string | null;
-  is_typing?: boolean;
-  help_centre?: boolean;
+  style: Style;
+  logo: string | null;
+  is_typing: boolean;
+  help_centre: boolean;
   /** Extensions, or `*`. */
-  file_types?: string[];
+  file_types: string[];
   state: {
     messages: Message[];
     is_waiting: boolean;
-    is_ongoing?: boolean;
-    wait_minutes?: number | null;
-    away?: { next_opening: number | null; periods: Period[] } | null;
-    asks?: { is_first: boolean; needs_name: boolean } | null;
+    is_ongoing: boolean;
+    wait_minutes: number | null;
+    away: { next_opening: number | null; periods: Period[] } | null;
+    asks: { is_first: boolean; needs_name: boolean } | null;
     /** Where unseen replies are sent. */
-    email?: string | null;
+    email: string | null;
   };
 }

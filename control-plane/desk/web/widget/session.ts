@@ -83,9 +83,7 @@ async function ask(path: string, query: Record<string, string>, body?: BodyInit)
   for (;;) {
     const response = await request(path, query, body);
     const status = response?.status ?? 500;
-    // An instance of 0.3.0 lacks this route, and the next attempt may reach a newer one.
-    const isUnknown = status === 404 && path === "visitor";
-    if (response && status < 500 && status !== 408 && status !== 429 && !isUnknown) {
+    if (response && status < 500 && status !== 408 && status !== 429) {
       if (status === 401 || status === 404) update({ notice: words.expired });
       else if (view.notice === words.offline) update({ notice: "" });
       return response;
@@ -132,7 +130,7 @@ function receive(chat: Chat) {
   const { messages, is_ongoing, email } = chat.state;
   const hasNews = known && messages.some(({ id, is_own }) => !is_own && !known.includes(id));
   const unread = messages.filter((message) => message.is_unread).length;
-  tellPage({ unread, isOngoing: !!is_ongoing });
+  tellPage({ unread, isOngoing: is_ongoing });
   if (hasNews) {
     tellPage("news");
     listener.ring();
@@ -175,7 +173,7 @@ export async function send(body: string | File) {
     return update({ notice: words.large });
   const isAllowed = (type: string, name: string) =>
     type === "*" || name.toLowerCase().endsWith(`.${type}`);
-  if (body instanceof File && view.chat?.file_types?.every((type) => !isAllowed(type, body.name)))
+  if (body instanceof File && view.chat?.file_types.every((type) => !isAllowed(type, body.name)))
     return update({ notice: words.type });
   const id = crypto.getRandomValues(new BigUint64Array(1)).join();
   reported.typedAt = 0;

@@ -76,7 +76,7 @@ export function waiting(): (Item | false)[] {
   const { messages, is_waiting, is_ongoing, wait_minutes, away, asks, email } = view.chat.state;
   const isAsking = !!asks && !view.contact;
   const isFirst = isAskingFirst();
-  const isUnanswered = !!is_ongoing && !messages.at(-1)?.author;
+  const isUnanswered = is_ongoing && !messages.at(-1)?.author;
   const wait = wait_minutes ? ` ${words.usualWait(times.minutes(wait_minutes))}` : "";
   const closed = `${words.closed} ${isAsking ? words.leaveAddress : is_ongoing ? words.willReply : words.leaveMessage}`;
   const busy = isAsking && !isFirst && `${words.busy} ${words.leaveAddress}`;

@@ -2,7 +2,6 @@
 import type { Source } from "ui/query";
 import type { Operations } from "../schema";
 
-/** The kind is empty if an instance of 0.3.0 has made the change. */
 export interface Change {
   kind: string;
   id: string;
@@ -39,7 +38,7 @@ export const showsRecords = ({ operation }: Source) =>
 const idOf = ({ params }: Source) => (params() as { id?: string } | null)?.id;
 
 export function concerns({ kind, id }: Change, source: Source) {
-  const isShown = kindsShown.get(source.operation)?.some((shown) => !kind || shown === kind);
+  const isShown = kindsShown.get(source.operation)?.includes(kind);
   return (!!isShown && idOf(source) === id) || kindFollowed.get(source.operation) === kind;
 }
 

@@ -60,7 +60,6 @@ export function useCentre(): Centre {
         setTimeout(() => setAttempt(attempt + 1), RETRY_MS);
       },
     );
-    // A router of 0.3.0 refuses this command of a supervisor.
     const timer = setInterval(() => {
       if (centre.socket?.isConnected && !document.hidden)
         centre.socket.send("waiting").catch(String);

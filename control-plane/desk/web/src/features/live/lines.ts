@@ -14,9 +14,9 @@ export interface Line {
   text?: { channel: string; medium: string };
   waiting: number;
   longestMs: number;
-  /** Undefined where the router does not say. */
-  overdue?: number;
+  overdue: number;
   inProgress: number;
+  /** Undefined while the router has not reported the queue. */
   free?: number;
   isUnservable: boolean;
   hours: Hour[];
@@ -31,20 +31,6 @@ export function serviceLevel(hours: Hour[]) {
 }
 
 const NONE = { waiting: 0, ringing: 0, oldest_s: 0, overdue: 0, in_progress: 0, free: 0 };
-
-/** A router of 0.3.0 counts only all channels together. */
-function estimateCalls(centre: Centre, queue: QueueStatus, texts: number): Partial<Counts> {
-  const items = [...centre.agents.values()].flatMap((agent) => agent.items);
-  const calls = items.filter((item) => item.channel === "voice" && item.queue === queue.name);
-  const waiting = Math.max(0, queue.waiting + queue.ringing - texts);
-  return {
-    waiting,
-    oldest_s: waiting ? queue.oldest_s : 0,
-    overdue: undefined,
-    in_progress: calls.filter(({ state }) => state === "active" || state === "held").length,
-    free: queue.free_for_calls,
-  };
-}
 
 function routerLine(queue: string, channel: string, known: Partial<Counts>, hours: Hour[]): Line {
   const counts = { ...NONE, ...known };
@@ -82,7 +68,7 @@ function textLine(
   );
   const medium = counts?.medium ?? channels.find((one) => one.name === name)?.kind ?? "";
   const channel = own[0]?.channel ?? (medium === "email" ? "email" : "chat");
-  const byChannel: QueueStatus["channels"] | undefined = centre.queues.get(queue)?.channels;
+  const byChannel = centre.queues.get(queue)?.channels;
   return {
     queue,
     channel,
@@ -117,17 +103,15 @@ export function linesOf(sources: Sources): Line[] {
     const lines = [...names].sort().map((name) => textLine(sources, queue, name));
     const status = centre.queues.get(queue);
     if (!status) return lines;
-    const waiting = sum(lines, (line) => line.waiting);
-    const calls = status.channels ? status.channels.voice : estimateCalls(centre, status, waiting);
     // Other services may have channels of their own, or the only chats or e-mails.
     const isOther = (channel: string, { waiting, ringing, in_progress }: Counts) =>
       channel === "chat" || channel === "email"
         ? !own.has(channel) && waiting + ringing + in_progress > 0
         : channel !== "voice";
-    const others = Object.entries(status.channels ?? {})
+    const others = Object.entries(status.channels)
       .filter(([channel, counts]) => isOther(channel, counts))
       .map(([channel, counts]) => routerLine(queue, channel, counts, hours));
     const rest = lines.filter(({ text }) => !others.some((it) => it.channel === text?.channel));
-    return [routerLine(queue, "voice", calls ?? {}, hours), ...rest, ...others];
+    return [routerLine(queue, "voice", status.channels.voice ?? {}, hours), ...rest, ...others];
   });
 }

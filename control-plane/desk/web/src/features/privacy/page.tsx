@@ -8,9 +8,7 @@ import { ListTable, usePages } from "../../platform/list";
 import { Page, Tabs } from "../../platform/page";
 
 /** Where an erased person may still appear. */
-function Remaining({ of }: { of?: Schemas["Remaining"] }) {
-  // An instance of 0.3.0 does not report it.
-  if (!of) return null;
+function Remaining({ of }: { of: Schemas["Remaining"] }) {
   const link = (href: string, text: string) => (
     <a key={href} href={href}>
       {text}
@@ -33,7 +31,7 @@ function Erasures() {
   const query = usePages("GET /v1/erasures", {}, LIVE);
   const nameOf = useUserNames();
   const status = ({ finished_at, erased }: Schemas["Receipt"]) => {
-    if (erased.problem || erased.remaining?.unchanged_conversations.length)
+    if (erased.problem || erased.remaining.unchanged_conversations.length)
       return <Status tone="warn" word={t("Incomplete")} />;
     return finished_at ? (
       <Status tone="ok" word={t("Complete")} />

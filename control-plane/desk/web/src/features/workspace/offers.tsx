@@ -157,7 +157,6 @@ export function Offers({ agent, item }: { agent: Agent; item?: Item }) {
     return () => setTitle({ offer: "" });
   }, [word]);
   useScreenPop(item);
-  // An older router offers several at once.
   const text = offers.find((offer) => !isCall(offer));
   const banners = () => (
     <>

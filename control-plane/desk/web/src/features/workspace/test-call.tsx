@@ -59,7 +59,6 @@ function describeRefusal({ ended }: Call, menu: string): string | undefined {
       : undefined;
   const causes: Record<string, string> = {
     403: t("The menu {0} does not exist, or does not belong to the centre's tenant.", menu),
-    404: t("This POP is too old for test calls. Upgrade it."),
     503: t("No application node is running."),
   };
   return `${causes[status] ?? t("The call to {0} could not be connected.", menu)} (SIP ${status})`;

@@ -150,15 +150,12 @@ function UserDialog({ user }: { user?: User }) {
   };
   const save = async ({ text, list, has, data }: Values) => {
     const levels = data.getAll("level").map(Number);
-    // An instance of 0.3.0 does not know these.
-    const ifChanged = (key: "sms_anywhere" | "is_confined") =>
-      has(key) === Boolean(user?.[key]) ? undefined : has(key);
     const body = {
       name: text("name"),
       email: text("email"),
       version: user?.version,
-      sms_anywhere: ifChanged("sms_anywhere"),
-      is_confined: ifChanged("is_confined"),
+      sms_anywhere: has("sms_anywhere"),
+      is_confined: has("is_confined"),
       rights: {
         roles: roles.map(([role]) => role).filter(has),
         skills: Object.fromEntries(

@@ -1032,7 +1032,6 @@ export type Message =
   | "There were too many attempts. Try again later."
   | "These contacts have the same e-mail address. Decide on each."
   | "Third party"
-  | "This POP is too old for test calls. Upgrade it."
   | "This begins a separate e-mail conversation, which the customer never sees."
   | "This browser"
   | "This browser plays only on the system's default device."

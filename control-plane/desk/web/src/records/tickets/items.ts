@@ -1,6 +1,5 @@
 // What the pages read from an item or a waiting ticket.
 import type { Item, WaitingTicket } from "voxmesh";
-import { callInId, conversationInId } from "./older-nodes";
 import { isCall } from "./state";
 
 export { isCall };
@@ -12,8 +11,7 @@ export type Waiting = Pick<WaitingTicket, keyof WaitingTicket & keyof Item>;
 export const contactOf = ({ data }: { data?: unknown }) =>
   (data as { contact?: string } | null)?.contact;
 
-export const conversationOf = (item: Waiting) =>
-  isCall(item) ? undefined : (item.conversation ?? conversationInId(item.ticket));
+export const conversationOf = (item: Waiting) => item.conversation ?? undefined;
 
 /** desk assigns such a conversation by itself, so its offer is neither shown nor rung. */
 const isSilent = ({ data }: Item) => Boolean((data as { is_silent?: boolean } | null)?.is_silent);
@@ -26,7 +24,7 @@ export const campaignOf = ({ data }: { data?: unknown }) =>
   (data as { desk_campaign?: string } | null)?.desk_campaign;
 
 /** Empty until an outbound call has begun. */
-export const callIdOf = (item: Item) => item.call_id ?? callInId(item) ?? "";
+export const callIdOf = (item: Item) => item.call_id ?? "";
 
 export const customerOf = (item: Waiting) => (item.outbound ? item.to : item.from);
 

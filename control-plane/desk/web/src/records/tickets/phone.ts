@@ -6,10 +6,9 @@ import { can, me, onUserChange, request } from "../../platform/api";
 import { chosenDevices, listDevices, ring, ringBack, speaker } from "./audio";
 import { followAvailability } from "./availability";
 import { failureOfDirectCall, failureOfItems } from "./failures";
-import { callIdOf, isCall, isOffer } from "./items";
+import { isCall, isOffer } from "./items";
 import { describeError, describeFailure } from "./names";
 import { notifyOfOffers } from "./notifications";
-import { dueSteps, type Step } from "./older-nodes";
 import { type Action, INITIAL, reduce, type State, startOf as startIn } from "./state";
 
 const RETRY_MS = 3000;
@@ -45,25 +44,6 @@ const lastCallOf = (own?: Agent) => (own?.phone?.otherTab ?? own?.phone)?.call;
 export function liveCallOf(own?: Agent): CallControls | undefined {
   const call = lastCallOf(own);
   return call?.state === "ended" ? undefined : call;
-}
-
-async function takeStep(own: Agent, { type, item }: Step) {
-  if (type === "accept") command(own.accept(item.ticket));
-  else if (type === "done") await own.done(item.ticket);
-  else if ((await request("GET /v1/settings", {})).can_transcribe)
-    await request("POST /v1/calls/{id}/transcript", { id: callIdOf(item) });
-}
-
-function helpOlderNodes(own: Agent) {
-  for (const step of dueSteps(state.value, own.state?.items ?? [])) {
-    const subject = { ticket: step.item.ticket, key: step.key };
-    dispatch({ type: "step began", ...subject });
-    takeStep(own, step).catch(async () => {
-      await sleep(RETRY_MS);
-      dispatch({ type: "step failed", ...subject });
-      if (own === agent.value) helpOlderNodes(own);
-    });
-  }
 }
 
 /** An idle agent leaves only when no ringing call of a campaign counts on that. Without desk, it is at once. */
@@ -130,7 +110,6 @@ async function connect(): Promise<Agent> {
       dispatch({ type: "direct call", id: call.id, now: created.now() });
     showFailures();
     updateAvailability();
-    helpOlderNodes(created);
     agent.set(created);
     stopIfLoggedOut();
   });

@@ -11,8 +11,8 @@ export interface State {
   extension?: { number: string; digits: string };
   /** The last transfer to a number, whose result the router does not report. */
   transfer?: Transfer;
-  /** By ticket, for as long as the agent has it. */
-  notes: Record<string, Notes>;
+  /** Those of the agent's items. */
+  tickets: string[];
 }
 
 export interface Transfer {
@@ -25,21 +25,15 @@ export interface Transfer {
   status?: number;
 }
 
-interface Notes {
-  /** The keys of the steps of older-nodes.ts that are under way or done. */
-  steps: string[];
-}
-
 export type Action =
   | { type: "items"; items: Item[] }
   | { type: "direct call"; id: string; now: number }
   | { type: "waiting"; tickets: WaitingTicket[] }
   | { type: "refusal"; message: string }
   | { type: "extension"; extension?: State["extension"] }
-  | { type: "transfer"; transfer?: Transfer }
-  | { type: "step began" | "step failed"; ticket: string; key: string };
+  | { type: "transfer"; transfer?: Transfer };
 
-export const INITIAL: State = { waiting: [], refusal: "", notes: {} };
+export const INITIAL: State = { waiting: [], refusal: "", tickets: [] };
 
 export const isCall = ({ channel }: { channel: string }) => channel === "voice";
 
@@ -58,37 +52,21 @@ export function reduce(state: State, action: Action): State {
       return { ...state, extension: action.extension };
     case "transfer":
       return { ...state, transfer: action.transfer };
-    case "step began":
-      return note(state, action.ticket, ({ steps }) => ({ steps: [...steps, action.key] }));
-    case "step failed":
-      return note(state, action.ticket, ({ steps }) => ({
-        steps: steps.filter((key) => key !== action.key),
-      }));
   }
 }
 
 function followItems(state: State, items: Item[]): State {
   const call = items.find((item) => isCall(item) && item.state === "active");
   const isNew = call && call.ticket !== state.answered?.ticket;
-  const notes = items.map(({ ticket }) => [ticket, notesOf(state, ticket)]);
-  const next = items.find((item) => isCall(item) && !Object.hasOwn(state.notes, item.ticket));
+  const next = items.find((item) => isCall(item) && !state.tickets.includes(item.ticket));
   const isOtherCall = next && next.call_id !== state.transfer?.callId;
   return {
     ...state,
     refusal: next ? "" : state.refusal,
     transfer: isOtherCall ? undefined : state.transfer,
     answered: isNew ? { ticket: call.ticket, at: call.since } : state.answered,
-    notes: Object.fromEntries(notes),
+    tickets: items.map(({ ticket }) => ticket),
   };
-}
-
-/** A service may call its ticket "constructor". */
-export const notesOf = ({ notes }: State, ticket: string): Notes =>
-  (Object.hasOwn(notes, ticket) && notes[ticket]) || { steps: [] };
-
-function note(state: State, ticket: string, change: (notes: Notes) => Partial<Notes>): State {
-  const notes = notesOf(state, ticket);
-  return { ...state, notes: { ...state.notes, [ticket]: { ...notes, ...change(notes) } } };
 }
 
 /** Returns when a call was answered, or else when the item's state began. */

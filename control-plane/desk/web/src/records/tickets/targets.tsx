@@ -22,9 +22,7 @@ interface Row {
   isDisconnected?: boolean;
 }
 
-/** An instance of 0.3.0 says only who takes calls. */
-export const canOwn = (colleague: Schemas["Colleague"]) =>
-  colleague.takes_conversations || colleague.takes_calls;
+export const canOwn = (colleague: Schemas["Colleague"]) => colleague.takes_conversations;
 
 export const useTargets = () => ({
   queues: useQuery("GET /v1/centre", {}, 6 * SLOW).data?.queues ?? [],

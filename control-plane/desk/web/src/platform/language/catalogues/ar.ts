@@ -1136,8 +1136,6 @@ export const catalogue: Catalogue = {
   "These contacts have the same e-mail address. Decide on each.":
     "لجهات الاتصال هذه عنوان البريد نفسه. يرجى البت في كل منها.",
   "Third party": "طرف ثالث",
-  "This POP is too old for test calls. Upgrade it.":
-    "نقطة POP هذه أقدم من أن تدعم المكالمات التجريبية. يرجى ترقيتها.",
   "This begins a separate e-mail conversation, which the customer never sees.":
     "يبدأ هذا محادثة بريد منفصلة لا يراها العميل أبدًا.",
   "This browser": "هذا المتصفح",

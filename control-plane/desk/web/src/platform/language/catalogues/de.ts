@@ -1165,8 +1165,6 @@ export const catalogue: Catalogue = {
   "These contacts have the same e-mail address. Decide on each.":
     "Diese Kontakte haben dieselbe E-Mail-Adresse. Entscheiden Sie einzeln.",
   "Third party": "Dritte",
-  "This POP is too old for test calls. Upgrade it.":
-    "Dieser POP ist für Testanrufe zu alt. Aktualisieren Sie ihn.",
   "This begins a separate e-mail conversation, which the customer never sees.":
     "Dies beginnt eine separate E-Mail-Konversation, die der Kunde nie sieht.",
   "This browser": "Dieser Browser",

@@ -1157,8 +1157,6 @@ export const catalogue: Catalogue = {
   "These contacts have the same e-mail address. Decide on each.":
     "Estos contactos tienen la misma dirección de correo. Decida sobre cada uno.",
   "Third party": "Tercero",
-  "This POP is too old for test calls. Upgrade it.":
-    "Este POP es demasiado antiguo para las llamadas de prueba. Actualícelo.",
   "This begins a separate e-mail conversation, which the customer never sees.":
     "Esto inicia una conversación de correo aparte, que el cliente nunca ve.",
   "This browser": "Este navegador",

@@ -1161,8 +1161,6 @@ export const catalogue: Catalogue = {
   "These contacts have the same e-mail address. Decide on each.":
     "Ces contacts ont la même adresse e-mail. Décidez pour chacun.",
   "Third party": "Tiers",
-  "This POP is too old for test calls. Upgrade it.":
-    "Ce POP est trop ancien pour les appels de test. Mettez-le à niveau.",
   "This begins a separate e-mail conversation, which the customer never sees.":
     "Cela ouvre une conversation par e-mail distincte, que le client ne voit jamais.",
   "This browser": "Ce navigateur",

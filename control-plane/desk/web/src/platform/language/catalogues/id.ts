@@ -1150,8 +1150,6 @@ export const catalogue: Catalogue = {
   "These contacts have the same e-mail address. Decide on each.":
     "Kontak-kontak ini memiliki alamat email yang sama. Putuskan satu per satu.",
   "Third party": "Pihak ketiga",
-  "This POP is too old for test calls. Upgrade it.":
-    "POP ini terlalu lama untuk panggilan uji. Upgrade dahulu.",
   "This begins a separate e-mail conversation, which the customer never sees.":
     "Ini memulai percakapan email terpisah, yang tidak pernah dilihat pelanggan.",
   "This browser": "Browser ini",

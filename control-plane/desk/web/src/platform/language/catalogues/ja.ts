@@ -1147,8 +1147,6 @@ export const catalogue: Catalogue = {
   "These contacts have the same e-mail address. Decide on each.":
     "これらの連絡先はメールアドレスが同じです。1件ずつ判断してください。",
   "Third party": "第三者",
-  "This POP is too old for test calls. Upgrade it.":
-    "このPOPは古いため、テスト通話を利用できません。アップグレードしてください。",
   "This begins a separate e-mail conversation, which the customer never sees.":
     "顧客には表示されない、別のメールの会話を開始します。",
   "This browser": "このブラウザー",

@@ -1157,8 +1157,6 @@ export const catalogue: Catalogue = {
   "These contacts have the same e-mail address. Decide on each.":
     "Estes contatos têm o mesmo endereço de e-mail. Decida sobre cada um.",
   "Third party": "Terceiro",
-  "This POP is too old for test calls. Upgrade it.":
-    "Este POP é antigo demais para chamadas de teste. Atualize-o.",
   "This begins a separate e-mail conversation, which the customer never sees.":
     "Isto inicia uma conversa separada por e-mail, que o cliente nunca vê.",
   "This browser": "Este navegador",

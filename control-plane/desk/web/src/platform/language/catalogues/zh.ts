@@ -1119,7 +1119,6 @@ export const catalogue: Catalogue = {
   "These contacts have the same e-mail address. Decide on each.":
     "以下联系人的邮箱地址相同，请逐一决定。",
   "Third party": "第三方",
-  "This POP is too old for test calls. Upgrade it.": "此 POP 版本过旧，不支持测试通话。请升级。",
   "This begins a separate e-mail conversation, which the customer never sees.":
     "这将发起一个单独的邮件会话，客户不会看到。",
   "This browser": "此浏览器",
