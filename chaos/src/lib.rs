@@ -23,5 +23,7 @@ mod quality;
 pub mod rng;
 pub mod screen;
 pub mod speech;
+#[cfg(test)]
+mod testing;
 pub mod udp;
 pub mod wan;

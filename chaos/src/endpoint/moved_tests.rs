@@ -1,26 +1,27 @@
 //! A call whose other end moves: another host continues the dialog, from another address.
 
 use std::net::UdpSocket;
-use std::time::{Duration, Instant};
 
+use super::tests::{agent, reports};
 use super::*;
+use crate::testing::TIMEOUT;
 use crate::udp::receive;
 
 /// A scripted SIP peer with a media socket.
 struct ManualPeer {
-    phone: &'static str,
+    phone: SocketAddr,
     sip: UdpSocket,
     rtp: UdpSocket,
 }
 
 impl ManualPeer {
-    fn new(ip: &str, phone: &'static str) -> Self {
-        let bind = |port| {
-            let socket = UdpSocket::bind((ip, port)).unwrap();
-            socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+    fn new(ip: &str, phone: &Agent) -> Self {
+        let bind = || {
+            let socket = UdpSocket::bind((ip, 0)).unwrap();
+            socket.set_read_timeout(Some(TIMEOUT)).unwrap();
             socket
         };
-        Self { phone, sip: bind(5060), rtp: bind(0) }
+        Self { phone: phone.address(), sip: bind(), rtp: bind() }
     }
 
     fn sdp(&self) -> String {
@@ -75,47 +76,43 @@ impl ManualPeer {
         receive(&self.rtp, &mut [0; 512]).expect("media");
     }
 
-    /// Whether nothing is heard for a while.
-    fn is_silent(&self) -> bool {
+    /// Discards the media that has arrived, and returns whether there was any.
+    fn discard_media(&self) -> bool {
         self.rtp.set_nonblocking(true).unwrap();
-        let mut buffer = [0; 512];
-        let receive_message = Instant::now() + Duration::from_millis(300);
-        // What was under way is not meant.
-        while receive(&self.rtp, &mut buffer).is_ok() {}
-        while Instant::now() < receive_message {
-            if receive(&self.rtp, &mut buffer).is_ok() {
-                return false;
-            }
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        true
+        let packets = std::iter::from_fn(|| receive(&self.rtp, &mut [0; 512]).ok()).count();
+        self.rtp.set_nonblocking(false).unwrap();
+        packets > 0
+    }
+
+    /// Checks that the next 15 packets come here, and none to `other`.
+    fn hears_instead_of(&self, other: &Self) {
+        self.discard_media();
+        other.discard_media();
+        (0..15).for_each(|_| self.hears());
+        assert!(!other.discard_media(), "media goes to both");
     }
 }
 
 #[test]
 fn a_call_that_moves_goes_on_where_it_says() {
-    const PHONE: &str = "127.0.218.2:5060";
-    let phone =
-        Agent::start(Config { packet_log: true, ..Config::new(PHONE.parse().unwrap()) }).unwrap();
-    let (first, second) =
-        (ManualPeer::new("127.0.217.2", PHONE), ManualPeer::new("127.0.219.2", PHONE));
+    let phone = agent("127.0.218.2", |config| config.packet_log = true);
+    let [first, second] = ["127.0.217.2", "127.0.219.2"].map(|ip| ManualPeer::new(ip, &phone));
     let tag = first.call();
     // An old CSeq moves nothing (RFC 3261 §12.2.2).
     second.send("INVITE", 1, &tag, "old");
     second.receive_message("SIP/2.0 500");
-    assert!(!first.is_silent());
+    first.hears_instead_of(&second);
     second.send("INVITE", 2, &tag, "move");
     let answer = second.receive_message("SIP/2.0 200");
     assert!(answer.contains("m=audio"), "{answer}");
     second.send("ACK", 2, &tag, "ack2");
-    second.hears();
-    assert!(first.is_silent());
+    second.hears_instead_of(&first);
     phone.hang_up_all();
     let bye = second.receive_message("BYE");
     let head: Vec<&str> = bye.lines().filter(|line| !line.starts_with("Content")).collect();
     let answer = head.join("\r\n").replacen(head[0], "SIP/2.0 200 OK", 1);
-    second.sip.send_to(format!("{answer}\r\n\r\n").as_bytes(), PHONE).unwrap();
-    let report = one_report(&phone);
+    second.sip.send_to(format!("{answer}\r\n\r\n").as_bytes(), phone.address()).unwrap();
+    let report = &reports(&phone, 1)[0];
     assert_eq!((&report.end, report.bye), (&End::Completed, Some(Bye::Sent(Some(200)))));
     let answers: Vec<u16> = report.moves.iter().map(|m| m.answer).collect();
     assert_eq!(answers, [500, 200]);
@@ -125,16 +122,12 @@ fn a_call_that_moves_goes_on_where_it_says() {
 
 #[test]
 fn a_phone_may_refuse_to_move_and_a_refused_bye_is_no_good_end() {
-    const PHONE: &str = "127.0.218.3:5060";
-    let reinvite = Reinvite::RefuseOnce(491);
-    let config = Config { reinvite, ..Config::new(PHONE.parse().unwrap()) };
-    let phone = Agent::start(config).unwrap();
-    let (first, second) =
-        (ManualPeer::new("127.0.217.3", PHONE), ManualPeer::new("127.0.219.3", PHONE));
+    let phone = agent("127.0.218.3", |config| config.reinvite = Reinvite::RefuseOnce(491));
+    let [first, second] = ["127.0.217.3", "127.0.219.3"].map(|ip| ManualPeer::new(ip, &phone));
     let tag = first.call();
     second.send("INVITE", 2, &tag, "move");
     second.receive_message("SIP/2.0 491");
-    assert!(!first.is_silent(), "media moved although the move was refused");
+    first.hears_instead_of(&second);
     second.send("INVITE", 3, &tag, "again");
     second.receive_message("SIP/2.0 200");
     second.hears();
@@ -142,19 +135,8 @@ fn a_phone_may_refuse_to_move_and_a_refused_bye_is_no_good_end() {
     let bye = second.receive_message("BYE");
     let head: Vec<&str> = bye.lines().filter(|line| !line.starts_with("Content")).collect();
     let answer = head.join("\r\n").replacen(head[0], "SIP/2.0 481 Gone", 1);
-    second.sip.send_to(format!("{answer}\r\n\r\n").as_bytes(), PHONE).unwrap();
-    let report = one_report(&phone);
+    second.sip.send_to(format!("{answer}\r\n\r\n").as_bytes(), phone.address()).unwrap();
+    let report = &reports(&phone, 1)[0];
     assert_eq!(report.bye, Some(Bye::Sent(Some(481))));
     assert!(matches!(report.end, End::Failed(_)), "{:?}", report.end);
-}
-
-fn one_report(phone: &Agent) -> Report {
-    let deadline = Instant::now() + Duration::from_secs(10);
-    loop {
-        if let Some(report) = phone.reports().unwrap().pop() {
-            return report;
-        }
-        assert!(Instant::now() < deadline, "no report");
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }

@@ -1,15 +1,16 @@
 //! Tests of the measurements themselves: two agents with no mesh between them.
 
-use std::time::Instant;
-
 use super::*;
-use crate::lab::SIP_PORT;
+use crate::testing::block_until;
 
-/// Everybody's own loopback address.
-fn agent(ip: &str, configure: impl FnOnce(&mut Config)) -> Agent {
-    let mut config = Config::new(format!("{ip}:{SIP_PORT}").parse().unwrap());
-    configure(&mut config);
-    Agent::start(config).unwrap()
+/// Starts an agent on the first free port. The port is part of its seed, so the kernel must not choose it.
+pub(super) fn agent(ip: &str, configure: impl Fn(&mut Config)) -> Agent {
+    let start = |port| {
+        let mut config = Config::new(SocketAddr::new(ip.parse().unwrap(), port));
+        configure(&mut config);
+        Agent::start(config)
+    };
+    (5_060..5_160).find_map(|port| start(port).ok()).expect("a free port")
 }
 
 fn dial(to: &Agent, codec: Codec) -> Dial {
@@ -18,31 +19,20 @@ fn dial(to: &Agent, codec: Codec) -> Dial {
         from: "+493023125910".into(),
         to: "+12025550100".into(),
         codecs: vec![codec],
-        talk: Some(Duration::from_millis(2_500)),
+        talk: None,
         digits: "42#".into(),
         srtp: false,
     }
 }
 
-/// Polls until the condition holds, and panics on timeout.
-#[track_caller]
-fn block_until(mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(45);
-    while !holds() {
-        assert!(Instant::now() < deadline, "the condition did not hold in time");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 /// Waits for that many reports of an agent.
-fn reports(agent: &Agent, count: usize) -> Vec<Report> {
-    let deadline = Instant::now() + Duration::from_secs(45);
+#[track_caller]
+pub(super) fn reports(agent: &Agent, count: usize) -> Vec<Report> {
     let mut all = Vec::new();
-    while all.len() < count {
-        assert!(Instant::now() < deadline, "{} of {count} reports: {all:?}", all.len());
+    block_until(|| {
         all.extend(agent.reports().unwrap());
-        std::thread::sleep(Duration::from_millis(20));
-    }
+        all.len() >= count
+    });
     all
 }
 
@@ -53,11 +43,15 @@ fn both_sides_hear_the_other_voice_in_every_codec() {
     for codec in Codec::ALL {
         caller.dial(dial(&callee, codec));
     }
+    for agent in [&caller, &callee] {
+        block_until(|| agent.live().iter().filter(|live| live.received >= 125).count() == 4);
+    }
+    caller.hang_up_all();
     let all: Vec<Report> = reports(&caller, 4).into_iter().chain(reports(&callee, 4)).collect();
     for report in all {
         assert_eq!(report.end, End::Completed, "{report:?}");
         let heard = &report.heard;
-        assert!(heard.received > 110 && heard.lost == 0, "{:?} {heard:?}", report.codec);
+        assert!(heard.received >= 125 && heard.lost == 0, "{:?} {heard:?}", report.codec);
         let likeness_min = match report.side {
             Side::Caller => {
                 assert!(report.set_up.is_some() && heard.digits.is_empty());
@@ -104,7 +98,7 @@ fn refusals_busy_codecs_and_silence_end_calls() {
 fn the_called_side_may_hang_up_too() {
     let callee = agent("127.0.216.2", |_| {});
     let caller = agent("127.0.215.2", |_| {});
-    caller.dial(Dial { talk: None, ..dial(&callee, Codec::Pcma) });
+    caller.dial(dial(&callee, Codec::Pcma));
     block_until(|| callee.live().iter().any(|l| l.received > 20));
     callee.hang_up_all();
     assert_eq!(reports(&caller, 1)[0].end, End::Completed);
@@ -112,10 +106,21 @@ fn the_called_side_may_hang_up_too() {
 }
 
 #[test]
+fn the_caller_hangs_up_when_its_time_is_over() {
+    let callee = agent("127.0.224.2", |_| {});
+    let caller = agent("127.0.223.2", |_| {});
+    let talk = Duration::from_millis(200);
+    caller.dial(Dial { talk: Some(talk), ..dial(&callee, Codec::Pcmu) });
+    let report = &reports(&caller, 1)[0];
+    assert_eq!((&report.end, report.bye), (&End::Completed, Some(Bye::Sent(Some(200)))));
+    assert!(report.talked >= talk, "{report:?}");
+}
+
+#[test]
 fn encrypted_calls_are_held_and_taken_back() {
     let callee = agent("127.0.222.2", |_| {});
     let caller = agent("127.0.221.2", |c| c.packet_log = true);
-    let number = caller.dial(Dial { talk: None, srtp: true, ..dial(&callee, Codec::Pcmu) });
+    let number = caller.dial(Dial { srtp: true, ..dial(&callee, Codec::Pcmu) });
     let packets = |agent: &Agent| agent.live().first().map_or(0, |live| live.received);
     let hears = |agent: &Agent| {
         let before = packets(agent);
@@ -126,8 +131,10 @@ fn encrypted_calls_are_held_and_taken_back() {
     hears(&caller);
     caller.hold(number, true);
     block_until(|| caller.live().iter().any(|live| live.holding));
+    let held = now();
     let before = packets(&caller);
     hears(&callee);
+    block_until(|| now() - held > Duration::from_millis(500));
     assert!(packets(&caller) < before + 15, "who holds hears");
     caller.hold(number, false);
     hears(&caller);
@@ -137,7 +144,5 @@ fn encrypted_calls_are_held_and_taken_back() {
     assert_eq!((&here.end, &there.end), (&End::Completed, &End::Completed));
     assert!(there.heard.likeness.correlation > 0.85 && there.moves.len() == 2, "{there:?}");
     let hold = here.hold.unwrap();
-    assert!(
-        hold.until.is_some_and(|block_until| block_until - hold.from > Duration::from_millis(500))
-    );
+    assert!(hold.until.is_some_and(|until| until - hold.from > Duration::from_millis(500)));
 }

@@ -135,6 +135,7 @@ fn narrow(index: usize) -> u8 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::block_until;
 
     #[test]
     fn two_meshes_never_share_a_block() {
@@ -148,9 +149,13 @@ mod tests {
     fn a_taken_port_moves_on_to_the_next_block() {
         let a = Block::claim(1, 1).unwrap();
         let number = a.number;
-        let pop = a.pop(0);
+        // Another test's child may still hold the socket with which `claim` tried the port.
+        let mut taken = None;
+        block_until(|| {
+            taken = UdpSocket::bind((a.pop(0), SIP_PORT)).ok();
+            taken.is_some()
+        });
         drop(a);
-        let _taken = UdpSocket::bind((pop, SIP_PORT)).unwrap();
         assert_ne!(Block::claim(1, 1).unwrap().number, number);
     }
 }

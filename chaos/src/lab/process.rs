@@ -71,7 +71,7 @@ impl Process {
         self.worker().map_or(self.child.id(), |pid| pid.as_raw_pid().cast_unsigned())
     }
 
-    /// Returns the child of a `pop-node` that has its command line. Releases up to 0.3.0 have none.
+    /// Returns the child of a `pop-node` that has its command line.
     fn worker(&self) -> Option<Pid> {
         let id = self.child.id();
         let read = |path: String| std::fs::read_to_string(format!("/proc/{path}")).ok();
@@ -268,6 +268,7 @@ pub fn start_in(dir: &Path, name: &str, program: &str, args: Vec<String>) -> Res
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::{TIMEOUT, block_until};
 
     fn recipe(dir: &Path, script: &str) -> ProcessSpec {
         ProcessSpec {
@@ -290,7 +291,7 @@ mod tests {
         let child = Process::start(recipe(dir.path(), "exec sleep 1000")).unwrap();
         let pid = child.pid();
         assert!(alive(pid));
-        assert!(child.rss_bytes().unwrap() > 0);
+        block_until(|| child.rss_bytes().unwrap() > 0);
         drop(child);
         assert!(!alive(pid));
     }
@@ -299,9 +300,7 @@ mod tests {
     fn says_what_it_said_before_it_ended() {
         let dir = tempfile::tempdir().unwrap();
         let mut child = Process::start(recipe(dir.path(), "echo $WORD; exit 3")).unwrap();
-        while child.ended().is_none() {
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        block_until(|| child.ended().is_some());
         let why = child.check().unwrap_err().to_string();
         assert!(why.contains("exit status: 3") && why.contains("hello"), "{why}");
     }
@@ -311,10 +310,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let script = "trap 'echo bye; exit 0' TERM; echo ready; while :; do sleep 0.01; done";
         let mut child = Process::start(recipe(dir.path(), script)).unwrap();
-        while !child.log_tail(1).contains("ready") {
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        assert!(child.stop(Duration::from_secs(10)).unwrap().success());
+        block_until(|| child.log_tail(1).contains("ready"));
+        assert!(child.stop(TIMEOUT).unwrap().success());
         assert!(child.log_tail(1).contains("bye"));
         child.restart().unwrap();
         assert!(child.ended().is_none());

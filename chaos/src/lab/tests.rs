@@ -1,18 +1,18 @@
 //! Tests of the lab's process handling, with shell scripts in place of the nodes.
 
-use std::os::unix::fs::PermissionsExt;
-
 use tempfile::TempDir;
 
 use super::*;
+use crate::testing::TIMEOUT;
 
 /// A directory with these scripts as `control-plane` and `pop-node`.
 fn nodes(script: &str) -> (TempDir, Topology) {
     let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("script"), format!("#!/bin/sh\n{script}\n")).unwrap();
+    // Another test's child may inherit a file that this process writes, and running that fails with ETXTBSY.
     for name in ["control-plane", "pop-node"] {
-        let path = dir.path().join(name);
-        std::fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
+        let mut install = std::process::Command::new("install");
+        assert!(install.args(["script", name]).current_dir(&dir).status().unwrap().success());
     }
     let topology = Topology::three_regions(dir.path());
     (dir, topology)
@@ -25,7 +25,7 @@ async fn a_node_that_ends_is_quoted_and_nothing_is_left() {
     let directory = mesh.dir().to_owned();
     assert!(directory.join("fra1.toml").exists() && directory.join("pki/control-1.key").exists());
     mesh.launch().unwrap();
-    let why = mesh.ready(Duration::from_secs(20)).await.unwrap_err().to_string();
+    let why = mesh.ready(TIMEOUT).await.unwrap_err().to_string();
     assert!(why.contains("the moon is full") && why.contains("exit status: 3"), "{why}");
     drop(mesh);
     assert!(!directory.exists());

@@ -336,18 +336,6 @@ fn ip(arguments: &[&str]) -> Result<()> {
 mod tests {
     use super::*;
 
-    /// Namespaces need root, which those who run the tests may not have.
-    fn net(profile: Profile) -> Option<Net> {
-        match Net::start(2, profile, 1) {
-            Ok(net) => Some(net),
-            Err(why) if !rustix::process::geteuid().is_root() => {
-                println!("not tested without root: {why:#}");
-                None
-            }
-            Err(why) => panic!("{why:#}"),
-        }
-    }
-
     #[test]
     fn packets_go_to_the_site_of_their_address() {
         let mut packet = [0u8; 20];
@@ -362,25 +350,26 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root, network namespaces and a tun device"]
     fn sites_hear_each_other_late_and_an_island_not_at_all() {
-        let Some(net) = net(Profile::delayed(Duration::from_millis(30))) else { return };
+        let net = Net::start(2, Profile::delayed(Duration::from_millis(30)), 1).unwrap();
         // A port nobody listens on: the far kernel refuses, one round trip later.
-        let refused = || {
+        let refused = |seconds| {
             let far = net.sites()[1].far;
             let dial = format!("exec 3<>/dev/tcp/{far}/9");
-            let dial =
-                ["netns", "exec", &net.sites()[0].namespace, "timeout", "1", "bash", "-c", &dial];
+            let near = &net.sites()[0].namespace;
+            let dial = ["netns", "exec", near, "timeout", seconds, "bash", "-c", &dial];
             let begun = std::time::Instant::now();
             let output = Command::new("ip").args(dial).output().unwrap();
             let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
             (stderr.contains("refused"), begun.elapsed())
         };
-        let (heard, after) = refused();
+        let (heard, after) = refused("60");
         assert!(heard && after >= Duration::from_millis(60), "{heard} {after:?}");
         assert!(net.counters(0, 1).delivered >= 1 && net.counters(1, 0).delivered >= 1);
         net.set_site(1, Profile::cut());
-        assert!(!refused().0);
+        assert!(!refused("1").0);
         net.set_site(1, Profile::default());
-        assert!(refused().0);
+        assert!(refused("60").0);
     }
 }

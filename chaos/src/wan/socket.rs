@@ -346,18 +346,29 @@ mod tests {
     use std::net::UdpSocket as StdSocket;
 
     use super::*;
+    use crate::testing::{TIMEOUT, block_until};
     use crate::udp::receive;
 
     fn socket(ip: &str) -> StdSocket {
         let socket = StdSocket::bind((ip, 0)).unwrap();
-        socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket
+    }
+
+    /// The port of `socket` at another address. While `socket` lives, no wildcard socket has that port.
+    fn beside(socket: &StdSocket, ip: &str) -> SocketAddr {
+        SocketAddr::new(ip.parse().unwrap(), socket.local_addr().unwrap().port())
+    }
+
+    fn is_empty(socket: &StdSocket) -> bool {
+        socket.set_nonblocking(true).unwrap();
+        receive(socket, &mut [0; 16]).is_err()
     }
 
     #[test]
     fn both_directions_are_delayed_and_counted() {
         let (a, b) = (socket("127.0.201.1"), socket("127.0.202.1"));
-        let front_port = socket("127.0.202.9").local_addr().unwrap();
+        let front_port = beside(&b, "127.0.202.9");
         let fronts = [
             UpstreamProxy {
                 pop: "a".into(),
@@ -382,27 +393,27 @@ mod tests {
 
         wan.set_both("a", "b", Profile::cut());
         a.send_to(b"gone", front_port).unwrap();
-        b.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
-        assert!(receive(&b, &mut buffer).is_err());
-        assert_eq!(wan.total().lost, 1);
+        block_until(|| wan.total().lost == 1);
+        drop(wan);
+        assert!(is_empty(&b));
     }
 
     #[test]
     fn strangers_are_refused() {
         let (a, stranger) = (socket("127.0.203.1"), socket("127.0.204.1"));
-        let listen = socket("127.0.203.9").local_addr().unwrap();
+        let listen = beside(&a, "127.0.203.9");
         let front = UpstreamProxy { pop: "a".into(), listen, target: a.local_addr().unwrap() };
         let wan = Wan::start(&[front], Profile::default(), 1).unwrap();
         stranger.send_to(b"hello", listen).unwrap();
-        a.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
-        assert!(receive(&a, &mut [0; 16]).is_err());
-        assert_eq!(wan.refused(), 1);
+        block_until(|| wan.refused() == 1);
+        drop(wan);
+        assert!(is_empty(&a));
     }
 
     #[test]
     fn loses_nothing_of_its_own() {
         let (a, b) = (socket("127.0.205.1"), socket("127.0.206.1"));
-        let listen = socket("127.0.206.9").local_addr().unwrap();
+        let listen = beside(&b, "127.0.206.9");
         let fronts = [
             UpstreamProxy {
                 pop: "a".into(),

@@ -135,11 +135,13 @@ async fn copy(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, delay: Duration) 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::TIMEOUT;
 
     const DELAY: Duration = Duration::from_millis(30);
 
     async fn connect(address: SocketAddr, succeeds: bool) -> Option<TcpStream> {
-        for _ in 0..500 {
+        let began = Instant::now();
+        while began.elapsed() < TIMEOUT {
             let stream = TcpStream::connect(address).await.ok();
             if stream.is_some() == succeeds {
                 return stream;
@@ -151,10 +153,11 @@ mod tests {
 
     #[tokio::test]
     async fn data_is_delayed_and_a_dead_server_refuses_connections() {
-        let proxy = TcpProxy {
-            listen: "127.0.207.1:7100".parse().unwrap(),
-            target: "127.0.207.1:7000".parse().unwrap(),
-        };
+        // While this lives, no wildcard socket has its port.
+        let reserved = TcpListener::bind("127.0.207.1:0").await.unwrap();
+        let port = reserved.local_addr().unwrap().port();
+        let [listen, target] = [2, 3].map(|host| SocketAddr::from(([127, 0, 207, host], port)));
+        let proxy = TcpProxy { listen, target };
         let _wan = TcpWan::start(&[proxy], DELAY).unwrap();
         assert!(TcpStream::connect(proxy.listen).await.is_err());
 
