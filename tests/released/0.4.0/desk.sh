@@ -336,8 +336,8 @@ upload POST '/v1/lead-import-previews?country=US' $'phone,consent\n+12025550105,
 upload POST /v1/campaigns/spring/leads $'phone,consent\n+12025550105,no'
 upload POST /v1/user-imports $'email,name,roles\nimported@example.com,Imported,agent'
 day=$(date -ud "$(<site/week) + 2 days" +%F)
-send PUT "/v1/leave/$agent/$day" "{\"from\": \"$day\", \"to\": \"$day\"}"
-send PUT "/v1/shifts/$agent/$(<site/week)" '{"queue": "support", "is_exception": true, "parts": [{"from": "09:00", "to": "12:00"}]}'
+as='PUT /v1/leave/ID/DAY' send PUT "/v1/leave/$agent/$day" "{\"from\": \"$day\", \"to\": \"$day\"}"
+as='PUT /v1/shifts/ID/DAY' send PUT "/v1/shifts/$agent/$(<site/week)" '{"queue": "support", "is_exception": true, "parts": [{"from": "09:00", "to": "12:00"}]}'
 send PUT /v1/setup '{"is_hidden": true, "skipped": []}'
 user=agent read_page /v1/me/sessions
 read_page /v1/inbox/counts

@@ -315,14 +315,16 @@ head -n 1 fra1/cdr.jsonl >last && note 'a call record'
 
 eventually received 'the event call.ended' '.body.type == "call.ended"'
 
-# A carrier that does not follow a failover
+# A carrier that does not follow a failover. The test takes 11 s, so its result is read further down.
 ask trunks put fixed --pop fra1 --host 127.20.0.25 --codec PCMU
-is_rejected() {
+start_failover_test() {
   phone 25 -sf fixed.xml -rtp_echo &
-  ask_verdict 'select(.failover.verdict == "rejected") | {failover}' trunks test fixed --to +4930901820 --failover --standby sin1 ||
-    { kill -KILL $! && false; }
+  callee=$!
+  meshctl --output json --timeout 60 trunks test fixed --to +4930901820 --failover --standby sin1 >failover.json 2>failover.log &
+  failover=$!
 }
-eventually is_rejected
+eventually grep -qa fixed fra1/view
+start_failover_test
 
 # A phone registers, and is then banned for its wrong passwords. A stranger asks, and a closed country is called.
 register example-7
@@ -450,15 +452,27 @@ tell agent '{"type": "status", "status": "available"}'
 eventually heard agent 'the message agent' '.items[0].state == "offered"'
 tell agent '{"type": "accept", "ticket": "chat-1"}'
 eventually heard supervisor 'the message agents' '.agents[0].items[0].state == "active"'
-eventually heard supervisor 'the message queues' '.type == "queues"'
+eventually heard supervisor 'the message queues' '.type == "queues" and any(.queues[]; .channels.chat)'
 ask centres show acme
 tell agent '{"type": "end", "ticket": "chat-1"}'
 tell agent '{"type": "done", "ticket": "chat-1", "code": "Resolved"}'
 tell agent '{"id": 2, "type": "hold", "ticket": "none", "on": true}'
 eventually heard agent 'the message error' '.type == "error"'
 for event in ticket.queued ticket.ended ticket.wrapped agent.interval; do
-  eventually received "the event $event" ".body.type == \"$event\""
+  # Each goes to the node's sink, and with a further signature to the app's URL.
+  eventually received "the event $event" ".body.type == \"$event\" and (.headers | has(\"voxmesh-signature\") | not)"
+  eventually received "the app's event $event" ".body.type == \"$event\" and (.headers | has(\"voxmesh-signature\"))"
 done
+
+is_rejected() {
+  wait "$failover" || true
+  jq -es '.[0] | select(.failover.verdict == "rejected") | {failover}' failover.json >last && return
+  kill -KILL "$callee" || true
+  start_failover_test
+  false
+}
+eventually is_rejected
+note 'trunks test --failover'
 
 api Revocations.json User=former-agent
 note 'POST Revocations.json'
