@@ -48,8 +48,9 @@ fn fields(path: &str, value: &Value) -> BTreeSet<(String, &'static str)> {
         }
         Value::Object(named) => {
             for (name, of) in named {
-                // These keys are data: the paths that were known at that moment.
-                let name = if path.ends_with(".r_factors") { "*" } else { name.as_str() };
+                // These keys are data: the paths and trunks that had something to report then.
+                let is_data = [".r_factors", ".facts.trunks"].iter().any(|end| path.ends_with(end));
+                let name = if is_data { "*" } else { name.as_str() };
                 all.extend(fields(&format!("{path}.{name}"), of));
             }
             "object"
