@@ -16,6 +16,9 @@ CARGO ?= cargo
 CARGO_TARGET_DIR ?= target
 SUDO ?= $(if $(DESTDIR)$(filter 0,$(shell id -u)),,sudo)
 
+# AWS-LC's default, which .cargo/config.toml changes for the tests.
+export AWS_LC_SYS_NO_JITTER_ENTROPY ?= 0
+
 programs = control-plane pop-node meshctl
 units = control-plane.service control-signer.service pop-node.service pop-node@.service \
   pop-announce.service voxmesh-gateway.service voxmesh-desk.service voxmesh-proxy.service \

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use tests::sim::control_cluster::{Plan, Report, run, shrink};
 
-/// The daily run takes the same few schedules each time; `tests/run long` searches new ones.
+/// The short run takes the same few schedules each time; `tests/run long` searches new ones.
 const SCHEDULES: u64 = 150;
 /// Lines of a failing run that are shown; all of them with `SEED`.
 const LINES: usize = 60;
