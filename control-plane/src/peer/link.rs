@@ -229,6 +229,7 @@ mod tests {
         assert!(!has_ended(&address).await, "it listens, though it never answers");
         drop(listener);
         assert!(has_ended(&address).await);
-        assert!(!has_ended("no-such-name.invalid:1").await, "a name that does not resolve");
+        // A name with an empty label fails without a question to the host's name server.
+        assert!(!has_ended("no..name.invalid:1").await, "a name that does not resolve");
     }
 }

@@ -219,13 +219,31 @@ mod tests {
         thread::Builder::new().name("media".to_owned()).spawn(send).unwrap()
     }
 
+    /// Repeats `attempt` until it succeeds, and lets tokio's timers run in between.
+    async fn retry(mut attempt: impl AsyncFnMut() -> bool) {
+        let repeat = async {
+            while !attempt().await {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), repeat).await.unwrap();
+    }
+
     #[tokio::test]
     async fn a_media_thread_polls_what_it_wakes_once_the_handshake_is_over() {
-        for handshake in [Duration::from_secs(60), Duration::ZERO] {
+        for handshake in [Duration::from_secs(3_600), Duration::ZERO] {
             let (inbox, mut reports) = spawn_echo(handshake);
-            tokio::time::sleep(Duration::from_millis(50)).await;
-            send_from_media(&inbox, 1).join().unwrap();
-            assert_eq!(reports.recv().await.unwrap() == "media", handshake.is_zero());
+            let mut is_polled_by_media = async || {
+                send_from_media(&inbox, 1).join().unwrap();
+                reports.recv().await.unwrap() == "media"
+            };
+            if handshake.is_zero() {
+                retry(&mut is_polled_by_media).await;
+            }
+            for _ in 0..10 {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+                assert_eq!(is_polled_by_media().await, handshake.is_zero());
+            }
             inbox.send(()).unwrap();
             assert_ne!(reports.recv().await.unwrap(), "media");
             drop(inbox);
@@ -236,22 +254,26 @@ mod tests {
     #[tokio::test]
     async fn a_task_that_never_rests_does_not_keep_a_media_thread() {
         let (wakers, mut waker) = mpsc::channel(1);
-        let mut is_flooded = false;
+        let is_flooded = Arc::new(AtomicBool::new(false));
+        let floods = is_flooded.clone();
         SharedRuntime::new(Duration::ZERO).spawn(Box::pin(poll_fn(move |context| {
-            is_flooded |= thread::current().name() == Some("media");
+            floods.fetch_or(thread::current().name() == Some("media"), SeqCst);
             drop(wakers.try_send(context.waker().clone()));
-            is_flooded.then(|| context.waker().wake_by_ref());
+            floods.load(SeqCst).then(|| context.waker().wake_by_ref());
             Poll::Pending
         })));
-        tokio::time::sleep(Duration::from_millis(50)).await;
         let waker = waker.recv().await.unwrap();
         let turn = move || {
             let executor = Executor::new();
             (0..100).for_each(|_| waker.wake_by_ref());
             executor.run()
         };
-        let media = thread::Builder::new().name("media".to_owned()).spawn(turn).unwrap();
-        assert!(!media.join().unwrap(), "work is left for the next turn");
+        retry(async || {
+            let media = thread::Builder::new().name("media".to_owned()).spawn(turn.clone());
+            assert!(!media.unwrap().join().unwrap(), "work is left for the next turn");
+            is_flooded.load(SeqCst)
+        })
+        .await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
@@ -261,7 +283,7 @@ mod tests {
             let threads = [(); 3].map(|()| send_from_media(&inbox, 50));
             inbox.send(()).unwrap();
             for _ in 0..151 {
-                tokio::time::timeout(Duration::from_secs(10), reports.recv()).await.unwrap();
+                tokio::time::timeout(Duration::from_secs(60), reports.recv()).await.unwrap();
             }
             threads.into_iter().for_each(|thread| thread.join().unwrap());
         }

@@ -5,7 +5,6 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use hickory_resolver::proto::rr::rdata::SRV;
 use hickory_resolver::proto::rr::{RData, RecordType};
@@ -20,20 +19,13 @@ use super::records::Records;
 const SERVERS_MAX: usize = 16;
 /// One name gives at most this many addresses of each family: a POP may speak only one.
 const ADDRESSES_MAX: usize = 16;
-/// All questions together may take this long: a caller hears nothing meanwhile. What was found by
-/// then is used, so it must reach the call before the default of `first_response_ms` ends that.
-pub(super) const LOCATE_TIMEOUT: Duration = Duration::from_millis(2_800);
-/// One question may take this long. That leaves the time to go on without its answer.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-/// Few names have NAPTR records, and some name servers drop the question.
-const NAPTR_LIMIT: Duration = Duration::from_secs(1);
 
 type Located = Result<Vec<SocketAddr>, ResolveError>;
 
 /// Returns the addresses of a name, in the order in which they are to be tried.
 pub(super) async fn locate(dns: &Records, query: &Query) -> Located {
     let host = absolute(&query.host);
-    let deadline = Instant::now() + LOCATE_TIMEOUT;
+    let deadline = Instant::now() + dns.timeouts().locate;
     if query.port != 0 {
         return find_addresses(dns, vec![(host, query.port)], deadline).await;
     }
@@ -66,7 +58,7 @@ async fn find_servers(dns: &Records, host: &str, transport: Transport) -> Option
         Transport::Ws | Transport::Wss => return None,
     };
     let (pointers, servers) =
-        tokio::join!(dns.get(host, RecordType::NAPTR, NAPTR_LIMIT), get_srv(dns, &usual));
+        tokio::join!(dns.get(host, RecordType::NAPTR, dns.timeouts().naptr), get_srv(dns, &usual));
     for name in srv_names(&pointers.unwrap_or_default(), service) {
         if name.eq_ignore_ascii_case(&usual) {
             break;
@@ -94,7 +86,7 @@ fn srv_names(records: &[RData], service: &str) -> Vec<String> {
 }
 
 async fn get_srv(dns: &Records, name: &str) -> Option<Vec<SRV>> {
-    let records = dns.get(name, RecordType::SRV, QUERY_TIMEOUT).await?.into_iter();
+    let records = dns.get(name, RecordType::SRV, dns.timeouts().query).await?.into_iter();
     Some(records.filter_map(|r| if let RData::SRV(srv) = r { Some(srv) } else { None }).collect())
 }
 
@@ -127,7 +119,7 @@ async fn find_addresses(dns: &Records, servers: Vec<(String, u16)>, deadline: In
             let dns = dns.clone();
             let name = name.clone();
             lookups.push((
-                tokio::spawn(async move { dns.get(&name, kind, QUERY_TIMEOUT).await }),
+                tokio::spawn(async move { dns.get(&name, kind, dns.timeouts().query).await }),
                 port,
             ));
         }

@@ -18,7 +18,7 @@ use pop_core::pop::ResolveError;
 use pop_sip::sip::Transport;
 use tokio::sync::{OnceCell, Semaphore, mpsc};
 
-use self::records::Records;
+use self::records::{Records, TIMEOUTS};
 use crate::drops::{Drops, Reason};
 
 const QUERIES_MAX: usize = 256;
@@ -93,5 +93,5 @@ impl Resolver {
 
 async fn build() -> Result<Records, NetError> {
     // This reads a file or two, once.
-    Ok(Records::new(TokioResolver::builder_tokio()?.build()?))
+    Ok(Records::new(TokioResolver::builder_tokio()?.build()?, TIMEOUTS))
 }

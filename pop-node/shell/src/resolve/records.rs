@@ -9,8 +9,25 @@ use hickory_resolver::TokioResolver;
 use hickory_resolver::proto::rr::{RData, RecordType};
 use tokio::time::{Instant, timeout};
 
-/// A caller waits this long for a new answer when there is an old one.
-const STALE_ANSWER_TIMEOUT: Duration = Duration::from_millis(400);
+#[derive(Clone, Copy)]
+pub(super) struct Timeouts {
+    /// For all questions together: a caller hears nothing meanwhile. What was found by then is used, so it
+    /// must reach the call before the default of `first_response_ms` ends that.
+    pub(super) locate: Duration,
+    /// For one question. It leaves the time to go on without its answer.
+    pub(super) query: Duration,
+    /// Few names have NAPTR records, and some name servers drop the question.
+    pub(super) naptr: Duration,
+    /// For a new answer when there is an old one.
+    pub(super) refresh: Duration,
+}
+
+pub(super) const TIMEOUTS: Timeouts = Timeouts {
+    locate: Duration::from_millis(2_800),
+    query: Duration::from_secs(2),
+    naptr: Duration::from_secs(1),
+    refresh: Duration::from_millis(400),
+};
 /// A query that got no response is not repeated for this long.
 const RECHECK: Duration = Duration::from_secs(30);
 /// The pause is this long if there is no old answer either.
@@ -35,12 +52,17 @@ pub(super) struct Records(Arc<Shared>);
 
 struct Shared {
     system: TokioResolver,
+    timeouts: Timeouts,
     last: Mutex<BTreeMap<Question, CachedAnswer>>,
 }
 
 impl Records {
-    pub(super) fn new(system: TokioResolver) -> Self {
-        Self(Arc::new(Shared { system, last: Mutex::default() }))
+    pub(super) fn new(system: TokioResolver, timeouts: Timeouts) -> Self {
+        Self(Arc::new(Shared { system, timeouts, last: Mutex::default() }))
+    }
+
+    pub(super) fn timeouts(&self) -> Timeouts {
+        self.0.timeouts
     }
 
     fn last(&self) -> MutexGuard<'_, BTreeMap<Question, CachedAnswer>> {
@@ -67,7 +89,7 @@ impl Records {
         // It goes on when we stop waiting: a late answer serves the next call.
         let asking = tokio::spawn(self.clone().ask(question.clone()));
         if let Ok(Ok(Some(records))) =
-            timeout(if known { STALE_ANSWER_TIMEOUT } else { limit }, asking).await
+            timeout(if known { self.0.timeouts.refresh } else { limit }, asking).await
         {
             return Some(records);
         }

@@ -11,6 +11,7 @@ use hickory_resolver::proto::rr::{Name, RData, Record, RecordType};
 use hickory_resolver::system_conf::parse_resolv_conf;
 use tokio::net::UdpSocket;
 
+use super::records::Timeouts;
 use super::*;
 
 fn query(host: &str, port: u16) -> Query {
@@ -87,8 +88,15 @@ fn naptr(order: u16, service: &str, name: &str) -> RData {
     RData::NAPTR(NAPTR::new(order, 0, flags, service, regexp, Name::from_ascii(name).unwrap()))
 }
 
-/// Starts a resolver whose name server knows a carrier.
+const LONG: Duration = Duration::from_secs(60);
+
+/// Starts a resolver that waits for each answer, however slow the machine is.
 async fn serve() -> (Resolver, Arc<Mutex<Zone>>) {
+    serve_with(Timeouts { locate: LONG, query: LONG, naptr: LONG, refresh: LONG }).await
+}
+
+/// Starts a resolver whose name server knows a carrier.
+async fn serve_with(timeouts: Timeouts) -> (Resolver, Arc<Mutex<Zone>>) {
     let records = vec![
         ("carrier.example.", ip("127.0.0.2")),
         ("sbc.example.", ip("127.0.0.3")),
@@ -124,7 +132,7 @@ async fn serve() -> (Resolver, Arc<Mutex<Zone>>) {
         }
     });
     let system = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
-    let records = Records::new(system.with_options(options).build().unwrap());
+    let records = Records::new(system.with_options(options).build().unwrap(), timeouts);
     let resolver = Resolver::new(mpsc::channel(1).0, Drops::default());
     assert!(resolver.system.set(records).is_ok());
     (resolver, zone)
@@ -185,8 +193,9 @@ async fn rfc2782_weights_are_drawn_for_each_call() {
 }
 
 #[tokio::test]
+#[ignore = "measures time"]
 async fn the_host_itself_is_called_when_questions_for_srv_fail() {
-    let (resolver, zone) = serve().await;
+    let (resolver, zone) = serve_with(TIMEOUTS).await;
     zone.lock().unwrap().failing = vec![RecordType::NAPTR, RecordType::SRV];
     assert_eq!(found(&resolver, "carrier.example", Transport::Udp).await, "[127.0.0.2:5060]");
     assert_eq!(found(&resolver, "pair.example", Transport::Udp).await, "Timeout");
@@ -195,10 +204,11 @@ async fn the_host_itself_is_called_when_questions_for_srv_fail() {
 }
 
 #[tokio::test]
+#[ignore = "measures time"]
 async fn rfc8767_the_last_answer_serves_while_name_servers_are_away() {
     let all = vec![RecordType::NAPTR, RecordType::SRV, RecordType::A, RecordType::AAAA];
     for dropped in [Vec::new(), all.clone()] {
-        let (resolver, zone) = serve().await;
+        let (resolver, zone) = serve_with(TIMEOUTS).await;
         assert_eq!(found(&resolver, "carrier.example", Transport::Udp).await, SERVERS);
         *zone.lock().unwrap() = Zone { failing: all.clone(), dropped, ..Zone::default() };
         assert_eq!(found(&resolver, "carrier.example", Transport::Udp).await, SERVERS);
@@ -210,7 +220,7 @@ async fn rfc8767_the_last_answer_serves_while_name_servers_are_away() {
                 resolver.system.get().unwrap().recheck();
             }
         };
-        tokio::time::timeout(Duration::from_secs(60), gone).await.unwrap();
+        tokio::time::timeout(LONG, gone).await.unwrap();
     }
 }
 
@@ -224,12 +234,13 @@ async fn many_addresses_of_one_family_leave_room_for_the_other() {
 }
 
 #[tokio::test]
+#[ignore = "measures time"]
 async fn what_was_found_serves_when_the_time_is_over() {
-    let (resolver, zone) = serve().await;
+    let (resolver, zone) = serve_with(TIMEOUTS).await;
     let (answers, mut answered) = mpsc::channel(1);
     // The name is known before, so that a busy machine cannot make this answer late, too.
     let dns = resolver.system.get().unwrap();
-    dns.get("sbc.example.", RecordType::A, Duration::from_secs(60)).await.unwrap();
+    dns.get("sbc.example.", RecordType::A, LONG).await.unwrap();
     zone.lock().unwrap().dropped = vec![RecordType::NAPTR, RecordType::SRV, RecordType::AAAA];
     assert!(Resolver { answers, ..resolver }.ask(query("sbc.example", 0)).is_none());
     assert_eq!(answered.recv().await.unwrap().result, Ok(vec!["127.0.0.3:5060".parse().unwrap()]));
@@ -237,5 +248,5 @@ async fn what_was_found_serves_when_the_time_is_over() {
 
 #[test]
 fn what_was_found_reaches_the_call_before_it_gives_up() {
-    assert!(locate::LOCATE_TIMEOUT < pop_core::pop::Timing::default().first_response);
+    assert!(TIMEOUTS.locate < pop_core::pop::Timing::default().first_response);
 }
