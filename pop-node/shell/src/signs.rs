@@ -153,6 +153,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs IPv6 on loopback"]
     fn a_full_socket_shows_in_the_errors_of_the_host() {
         for (family, address) in ["127.0.0.1:0", "[::1]:0"].into_iter().enumerate() {
             let socket = UdpSocket::bind(address).unwrap();

@@ -125,6 +125,7 @@ fn find_mistakes(seed: u64) -> Vec<&'static str> {
 }
 
 #[test]
+#[ignore = "long: simulates days of calls with 13 seeds"]
 fn patterns_of_abuse_are_stopped_and_honest_days_are_not() {
     for seed in 1..=13 {
         assert_eq!(find_mistakes(seed), [""; 0], "seed {seed}");

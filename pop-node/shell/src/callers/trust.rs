@@ -201,6 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs openssl"]
     fn a_revocation_list_needs_the_signature_of_a_named_signer() {
         let dir = tempfile::tempdir().unwrap();
         let script = "printf '[ca]\\ndefault_ca=x\\n[x]\\ndatabase=index\\n' > ca.cnf; touch index

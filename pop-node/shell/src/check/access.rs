@@ -64,6 +64,7 @@ mod tests {
     const NOBODY: Option<u32> = Some(65_534);
 
     #[test]
+    #[ignore = "needs root"]
     fn root_is_told_of_a_secret_that_the_owner_of_the_data_cannot_read() {
         let dir = tempfile::tempdir().unwrap();
         let secret = dir.path().join("billing.secret");

@@ -139,6 +139,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs IPv6 on loopback"]
     fn the_kernel_tells_which_socket_was_full() {
         let reasons = [Reason::MediaSocketFull, Reason::OverlaySocketFull];
         for ip in ["127.0.0.1", "::1"] {

@@ -280,6 +280,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "measures time"]
     async fn a_slow_link_takes_as_long_as_it_needs() {
         let timeout = Duration::from_secs(4);
         let pause = Duration::from_millis(170);

@@ -100,6 +100,7 @@ fn valid(name: &str) -> Request {
 }
 
 #[test]
+#[ignore = "needs ../shared/rfc4475"]
 fn rfc4475_each_message_has_its_outcome_over_each_transport() {
     let mut wrong = Vec::new();
     for transport in [Transport::Udp, Transport::Tcp, Transport::Tls] {
@@ -123,6 +124,7 @@ fn rfc4475_each_message_has_its_outcome_over_each_transport() {
 }
 
 #[test]
+#[ignore = "needs ../shared/rfc4475"]
 fn no_message_is_forgotten() {
     let directory = directory();
     let entries = std::fs::read_dir(&directory)
@@ -138,6 +140,7 @@ fn no_message_is_forgotten() {
 }
 
 #[test]
+#[ignore = "needs ../shared/rfc4475"]
 fn what_is_accepted_survives_a_round_trip() {
     for (name, outcome) in OUTCOMES {
         if *outcome != Accepted {
@@ -151,6 +154,7 @@ fn what_is_accepted_survives_a_round_trip() {
 
 /// §3.1.1.1 has folding, odd case, spaces, quotes.
 #[test]
+#[ignore = "needs ../shared/rfc4475"]
 fn wsinv_reads_as_meant() {
     let headers = valid("wsinv").headers;
     let to = headers.to().expect("To");
@@ -183,6 +187,7 @@ fn wsinv_reads_as_meant() {
 
 /// §3.1.1.2 has every odd character that is legal somewhere.
 #[test]
+#[ignore = "needs ../shared/rfc4475"]
 fn intmeth_reads_as_meant() {
     let request = valid("intmeth");
     assert_eq!(request.method.as_str(), "!interesting-Method0123456789_*+`.%indeed'~");
@@ -195,6 +200,7 @@ fn intmeth_reads_as_meant() {
 
 /// §3.1.1.3 and §3.1.1.5: escapes are kept and mean something only where they stand.
 #[test]
+#[ignore = "needs ../shared/rfc4475"]
 fn escapes_stay_where_they_are() {
     let request = valid("esc01");
     assert_eq!(request.uri.user(), Some("sips%3Auser%40example.com"));
@@ -207,6 +213,7 @@ fn escapes_stay_where_they_are() {
 
 /// §3.1.1.8: what follows Content-Length in a datagram is not part of it.
 #[test]
+#[ignore = "needs ../shared/rfc4475"]
 fn dblreq_is_one_request() {
     let request = valid("dblreq");
     assert_eq!(request.method, Method::Register);
@@ -215,6 +222,7 @@ fn dblreq_is_one_request() {
 
 /// §3.1.1.13: parameters belong to the header without brackets, to the URI with them.
 #[test]
+#[ignore = "needs ../shared/rfc4475"]
 fn brackets_decide_whose_parameter_it_is() {
     let bare = valid("cparam01").headers.contact().expect("Contact");
     assert!(bare.params.has("unknownparam") && bare.uri.params.is_empty());
@@ -226,6 +234,7 @@ fn brackets_decide_whose_parameter_it_is() {
 }
 
 #[test]
+#[ignore = "needs ../shared/rfc4475"]
 fn refusals_name_the_fault() {
     let faults = [
         ("badinv01", Malformed::Via),
@@ -251,6 +260,7 @@ fn refusals_name_the_fault() {
 }
 
 #[test]
+#[ignore = "needs ../shared/rfc4475"]
 fn reason_phrases_may_be_any_bytes_or_none() {
     let Ok(Message::Response(unreason)) = parse(&load("unreason"), Transport::Udp) else {
         panic!("unreason")
