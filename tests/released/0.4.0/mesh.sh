@@ -305,7 +305,8 @@ steady='select(.missing == {})
   | (.. | objects | (.counted, .softirq_percent, .statuses, .causes, .symptoms, .strangers) | objects) = {}
   | (.. | objects | (.ways, .unreached) | arrays) = []'
 finding='.findings |= map(select(.code == "not_registered")) | select(.findings[0])'
-eventually ask_for "$steady" top --count 1 --every 1s
+# top reaches back a minute, and a slow machine has had the last response before that.
+eventually ask_for "$steady | .pops[].facts.trunks[].reflection = null" top --count 1 --every 1s
 eventually ask_verdict "$finding | $steady" health
 eventually ask_verdict "$finding" doctor
 printf 'MESSAGE sip:caller SIP/2.0\r\nTo: <sip:caller>\r\nCall-ID: call\r\nCSeq: 1 MESSAGE\r\nContent-Length: 0\r\n\r\n' >hang-up
