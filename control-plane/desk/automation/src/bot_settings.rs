@@ -80,30 +80,6 @@ impl Thresholds {
 impl Section for BotSettings {
     const NAME: &str = "bot";
     const DEFAULT: &str = preset!("bot");
-    const NEW_KEYS: &[&str] = &[
-        "model",
-        "embeddings.min_offer",
-        "words.min_offer",
-        "disclosure",
-        "source",
-        "generated",
-        "feedback",
-        "yes",
-        "no",
-        "offer",
-        "none_of_these",
-        "try_again",
-        "goodbye",
-        "cancelled",
-        "spoken_source",
-        "spoken_more",
-        "spoken_choice",
-        "spoken_keypad",
-        "spoken_read_back",
-        "spoken_wait",
-        "spoken_repeat",
-        "spoken_anything_else",
-    ];
 
     fn check(&self) -> Result<()> {
         for (name, it) in [("embeddings", &self.embeddings), ("words", &self.words)] {

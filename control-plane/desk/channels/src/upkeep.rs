@@ -22,7 +22,6 @@ pub(crate) struct Registration {
 #[async_trait]
 impl Job for Registration {
     const KIND: &str = "register_channel";
-    const TAG: &str = "register";
     const IS_DISCARDABLE: bool = true;
 
     async fn run(self, desk: &Desk, _: &str) -> Result<()> {

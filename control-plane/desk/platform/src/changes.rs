@@ -32,7 +32,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// A page then connects again, which checks its session.
 const STREAM_LIFETIME: Duration = Duration::from_secs(300);
 const CHANNEL: &str = "desk_changes";
-/// An instance of 0.3.0 sends every word of the other channel to every page.
+/// An instance of 0.4.0 sends its signals here, and reads both channels alike.
 const SIGNAL_CHANNEL: &str = "desk_signals";
 /// A notification of PostgreSQL has at most 8,000 bytes, so one more change fits after these.
 const NOTIFICATION_BYTES: usize = 7_000;
@@ -258,22 +258,20 @@ async fn receive(desk: &Desk, url: &str, instance: &str) -> Result<()> {
     }
 }
 
-/// An instance of 0.3.0 takes the word `#KIND` for an id that nothing has.
 fn write_words(Change { kind, path, is_signal }: &Change) -> String {
     if *is_signal { format!(" !{kind}:{path}") } else { format!(" #{kind} {path}") }
 }
 
 fn read_words(words: &str) -> impl Iterator<Item = Change> {
-    let mut named = None;
+    let mut kind = "";
     words.split_whitespace().filter_map(move |path| {
-        if let Some(kind) = path.strip_prefix('#') {
-            named = Some(kind);
+        if let Some(named) = path.strip_prefix('#') {
+            kind = named;
             return None;
         }
         if let Some((kind, id)) = path.strip_prefix('!').and_then(|word| word.split_once(':')) {
             return Some(Change::signal(kind, id));
         }
-        let kind = named.or(path.split_once('/').map(|(_, part)| part)).unwrap_or_default();
         Some(Change::record(kind, path))
     })
 }
@@ -283,21 +281,15 @@ async fn send(desk: &Desk, instance: &str) -> Result<(), anyhow::Error> {
     let mut changes: broadcast::Receiver<Change> = desk.store.changes.for_instances.subscribe();
     loop {
         let first = changes.recv().await.inspect_err(|_| telemetry::count_drop("changes"))?;
-        let [mut records, mut signals] = [String::new(), String::new()];
+        let mut words = instance.to_owned();
         for change in once(first).chain(from_fn(|| changes.try_recv().ok())) {
-            let words = if change.is_signal { &mut signals } else { &mut records };
-            *words += &write_words(&change);
+            words += &write_words(&change);
             if words.len() >= NOTIFICATION_BYTES {
                 break;
             }
         }
         let is_complete = changes.is_empty();
-        for (channel, words) in [(CHANNEL, records), (SIGNAL_CHANNEL, signals)] {
-            if !words.is_empty() {
-                let values = args![channel, format!("{instance}{words}")];
-                desk.store.read().await?.run("SELECT pg_notify($1, $2)", values).await?;
-            }
-        }
+        desk.store.read().await?.run("SELECT pg_notify($1, $2)", args![CHANNEL, words]).await?;
         if is_complete {
             tokio::time::sleep(NOTIFICATION_PAUSE).await;
         }
@@ -313,13 +305,11 @@ mod tests {
     }
 
     #[test]
-    fn instances_of_both_versions_read_each_others_notifications() {
+    fn a_notification_has_the_kinds_and_ids_of_changes_and_signals() {
         let changes = [("call", "1"), ("transcript", "1/transcript"), ("document", "flow/a")]
             .map(|(kind, path)| Change::record(kind, path));
         let words = String::from_iter(changes.iter().map(write_words));
         assert_eq!(read(&words), ["call 1", "transcript 1", "document flow/a"]);
-        assert!(changes.iter().all(|change| words.split(' ').any(|word| word == change.path)));
-        assert_eq!(read("1 1/transcript"), [" 1", "transcript 1"]);
         for signal in [Change::signal("views", ""), Change::signal("inbox", "anna.1")] {
             assert_eq!(Vec::from_iter(read_words(&write_words(&signal))), [signal]);
         }

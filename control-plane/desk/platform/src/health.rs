@@ -14,6 +14,7 @@ use serde::Serialize;
 use crate::documents::{Document, DocumentKind};
 use crate::http::{Api, Context, Empty, List, NoParams};
 use crate::roles::Scope;
+use crate::store::older_instance;
 use crate::{App, Desk, journal, new_id};
 
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
@@ -159,8 +160,14 @@ fn check_certificate(desk: &Desk) -> Vec<Check<'_>> {
 async fn check_database(desk: &Desk) -> Result<String> {
     let mut db = desk.store.write().await?;
     db.set_meta("checked", &new_id()).await?;
+    let has_older_instance = older_instance::has_served(&mut db).await?;
     db.commit().await?;
     ensure!(!desk.store.is_disk_failing(), DISK_FAILING);
+    if has_older_instance {
+        let cause = anyhow!("an instance of 0.3.0 has used it since this one started");
+        let fix = "stop that instance, and restart the others";
+        return Err(Advice::error(Level::Failure, fix, &cause));
+    }
     if desk.store.shares_connections {
         let cause = anyhow!("a pooler in transaction mode keeps live updates from other instances");
         let fix = "set pool_mode = session for this database in PgBouncer, and restart desk";

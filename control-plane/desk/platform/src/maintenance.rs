@@ -3,21 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use futures_util::future::BoxFuture;
 
-use crate::error::conflict;
 use crate::events::publish;
-use crate::store::{Db, args};
+use crate::store::{Db, args, older_instance};
 use crate::{App, DAY, Desk, MINUTE, Timestamp, audit, changes, jobs, now, telemetry};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// An instance of 0.3.0 or earlier writes this row of `meta` every five seconds. Later ones only delete it.
-const OLDER_MARK: &str = "maintenance_minute";
-/// The last interval that was counted, and how many more must pass without the mark.
-const OLDER_COUNTDOWN: &str = "older_instance";
-const OLDER_SILENT_INTERVALS: i64 = 12;
 const RESTORED_AT: &str = "restored_at";
 
 /// Published before a server's workers and tasks start.
@@ -39,17 +33,18 @@ pub async fn restored_at(db: &mut Db) -> Result<Timestamp> {
 
 pub async fn announce_restore(desk: &Desk, db: &mut Db) -> Result<()> {
     db.set_meta(RESTORED_AT, &now().to_string()).await?;
+    older_instance::forget(db).await?;
     publish(desk, db, BackupRestored).await
 }
 
-type Work = fn(&Desk) -> BoxFuture<'_, Result<()>>;
+type Work<T> = fn(&Desk) -> BoxFuture<'_, Result<T>>;
 
 struct Task(fn(Arc<Desk>) -> BoxFuture<'static, ()>);
 #[derive(Clone, Copy)]
-struct Periodic {
+struct Periodic<T> {
     name: &'static str,
     interval: Duration,
-    work: Work,
+    work: Work<T>,
 }
 struct Deadlines(fn(&Desk, Timestamp) -> BoxFuture<'_, Result<()>>);
 
@@ -59,7 +54,12 @@ impl App {
         self.add(Task(task));
     }
 
-    pub fn periodic(&mut self, name: &'static str, interval: Duration, work: Work) {
+    pub fn periodic(&mut self, name: &'static str, interval: Duration, work: Work<()>) {
+        self.add(Periodic { name, interval, work });
+    }
+
+    /// Adds work on stored data, which each server repeats from its start until it returns true.
+    pub fn backfill(&mut self, name: &'static str, interval: Duration, work: Work<bool>) {
         self.add(Periodic { name, interval, work });
     }
 
@@ -85,23 +85,28 @@ pub async fn start(desk: &Arc<Desk>) -> Result<()> {
     for Task(task) in desk.app.all() {
         tokio::spawn(task(desk.clone()));
     }
-    for periodic in desk.app.all::<Periodic>() {
-        tokio::spawn(repeat(desk.clone(), *periodic));
+    for periodic in desk.app.all::<Periodic<()>>() {
+        tokio::spawn(repeat(desk.clone(), *periodic, |()| false));
+    }
+    for backfill in desk.app.all::<Periodic<bool>>() {
+        tokio::spawn(repeat(desk.clone(), *backfill, |is_done| is_done));
     }
     Ok(())
 }
 
 /// Logs only the first of a series of failures.
-async fn repeat(desk: Arc<Desk>, periodic: Periodic) {
+async fn repeat<T>(desk: Arc<Desk>, periodic: Periodic<T>, is_done: fn(T) -> bool) {
     let mut has_failed = false;
     loop {
-        let outcome = (periodic.work)(&desk).await;
-        if let Err(error) = &outcome
-            && !has_failed
-        {
-            tracing::warn!(what = periodic.name, "periodic work has failed: {error:#}");
+        match (periodic.work)(&desk).await.map(is_done) {
+            Ok(true) => return,
+            Ok(false) => has_failed = false,
+            Err(_) if has_failed => {}
+            Err(error) => {
+                tracing::warn!(what = periodic.name, "periodic work has failed: {error:#}");
+                has_failed = true;
+            }
         }
-        has_failed = outcome.is_err();
         tokio::time::sleep(periodic.interval).await;
     }
 }
@@ -140,7 +145,6 @@ async fn run(desk: Arc<Desk>) {
 
 pub async fn run_once(desk: &Desk, now: Timestamp) -> Result<()> {
     audit::chain(desk).await?;
-    begin_signed_audit(desk).await?;
     desk.store.retry_purge().await?;
     let jobs::Counts { pending, retrying, failed } = jobs::count(desk).await?;
     for (state, count) in [("pending", pending), ("retrying", retrying), ("failed", failed)] {
@@ -148,7 +152,6 @@ pub async fn run_once(desk: &Desk, now: Timestamp) -> Result<()> {
     }
     let mut db = desk.store.write().await?;
     db.lock("maintenance").await?;
-    watch_older_instances(&mut db, now).await?;
     if db.set_meta("housekeeping_minute", &now.periods(MINUTE).to_string()).await? {
         db.run("DELETE FROM credential WHERE expires_at < $1", args![now]).await?;
         db.run("DELETE FROM quota WHERE expires_at < $1", args![now]).await?;
@@ -159,49 +162,15 @@ pub async fn run_once(desk: &Desk, now: Timestamp) -> Result<()> {
     db.commit().await
 }
 
-/// Accepts the audit rows of 0.3.0, once, when none of its instances is left.
+/// Accepts the unsigned audit rows of 0.3.0, once.
 pub async fn begin_signed_audit(desk: &Desk) -> Result<()> {
     if audit::has_acceptance(&mut desk.store.read().await?).await? {
         return Ok(());
     }
     let mut db = desk.store.write().await?;
     db.lock("audit acceptance").await?;
-    if !audit::has_acceptance(&mut db).await? && !has_older_instance(desk, &mut db).await? {
+    if !audit::has_acceptance(&mut db).await? {
         audit::accept(desk, &mut db, "desk").await?;
     }
     db.commit().await
-}
-
-/// Counts intervals instead of comparing times, so that neither another clock nor an outage of the database
-/// makes a running instance look stopped.
-async fn watch_older_instances(db: &mut Db, now: Timestamp) -> Result<()> {
-    const DELETE: &str = "DELETE FROM meta WHERE id = $1";
-    let interval = now.periods(INTERVAL);
-    let left = if db.run(DELETE, args![OLDER_MARK]).await? > 0 {
-        OLDER_SILENT_INTERVALS
-    } else {
-        let Some(stored) = db.meta(OLDER_COUNTDOWN).await? else { return Ok(()) };
-        let (counted, left): (i64, i64) = serde_json::from_str(&stored)?;
-        left - i64::from(counted != interval)
-    };
-    if left == 0 {
-        return db.run(DELETE, args![OLDER_COUNTDOWN]).await.map(drop);
-    }
-    db.set_meta(OLDER_COUNTDOWN, &serde_json::to_string(&(interval, left))?).await.map(drop)
-}
-
-/// Returns whether an instance of 0.3.0 or earlier has served this database within about a minute.
-pub async fn has_older_instance(desk: &Desk, db: &mut Db) -> Result<bool> {
-    let sql = "SELECT id FROM meta WHERE id IN ($1, $2)";
-    // SQLite has one instance.
-    Ok(desk.store.postgres_url().is_some()
-        && db.exists(sql, args![OLDER_MARK, OLDER_COUNTDOWN]).await?)
-}
-
-/// Refuses to store something that such an instance cannot read. `what` is like "the key forms".
-pub async fn check_no_older_instance(desk: &Desk, db: &mut Db, what: &str) -> Result<()> {
-    let detail = format!("an instance of 0.3.0 or earlier is running, and cannot read {what}");
-    let fix = "upgrade every instance, and try again a minute later";
-    ensure!(!has_older_instance(desk, db).await?, conflict("OLDER_INSTANCE", detail, fix));
-    Ok(())
 }

@@ -8,7 +8,6 @@ use anyhow::{Result, bail, ensure};
 
 use crate::health::Level;
 use crate::keys::{Key, Keyring};
-use crate::maintenance::check_no_older_instance;
 use crate::store::args;
 use crate::{App, Desk, MINUTE, SECOND, Timestamp, audit, now};
 
@@ -101,7 +100,6 @@ async fn switch(desk: &Desk, ring: &Keyring, next: &Key, settle: &impl AsyncFn()
         "DELETE FROM meta WHERE id > $1 AND id < $1 || '~' RETURNING value";
     let rows = Rows::of(ring);
     let mut db = desk.store.write().await?;
-    check_no_older_instance(desk, &mut db, "a rotated key").await?;
     db.run(DELETE_OBJECTIONS, args![&rows.objection]).await?;
     let announcement = serde_json::to_string(&(next.seal(ring.name, &())?, now() + 5 * MINUTE))?;
     db.set_meta(&rows.announced, &announcement).await?;

@@ -12,7 +12,6 @@ use crate::documents::{Document, DocumentKind, Draft};
 use crate::error::{check_country, check_line, check_name, check_range, invalid, read_language};
 use crate::http::{Api, Context, Empty, NoParams};
 use crate::packs::calling::CallingHours;
-use crate::packs::check_new_keys;
 use crate::roles::Scope;
 use crate::store::Db;
 use crate::{App, Desk, preset};
@@ -25,8 +24,6 @@ pub const DO_NOT_CALL: &str = "Do not call";
 pub trait Section: DeserializeOwned + JsonSchema {
     const NAME: &str;
     const DEFAULT: &str;
-    /// 0.3.0 cannot read a document that has one of these.
-    const NEW_KEYS: &[&str] = &[];
 
     fn check(&self) -> Result<()>;
 
@@ -44,7 +41,6 @@ pub trait Section: DeserializeOwned + JsonSchema {
 
 struct Registered {
     name: &'static str,
-    new_keys: &'static [&'static str],
     check: fn(&str) -> Result<()>,
 }
 
@@ -52,11 +48,7 @@ impl App {
     pub fn settings<T: Section>(&mut self) {
         self.preset(DOCUMENT, T::NAME, T::DEFAULT);
         self.form::<T>(T::NAME);
-        self.add(Registered {
-            name: T::NAME,
-            new_keys: T::NEW_KEYS,
-            check: |text| T::parse(text)?.check(),
-        });
+        self.add(Registered { name: T::NAME, check: |text| T::parse(text)?.check() });
     }
 }
 
@@ -66,13 +58,10 @@ pub fn register(app: &mut App) {
     app.settings::<Settings>();
 }
 
-async fn check(desk: &Desk, db: &mut Db, draft: &Draft) -> Result<()> {
+async fn check(desk: &Desk, _: &mut Db, draft: &Draft) -> Result<()> {
     let all = desk.app.all::<Registered>();
     match all.iter().find(|section| section.name == draft.name) {
-        Some(section) => {
-            (section.check)(&draft.text)?;
-            check_new_keys(desk, db, &draft.text, section.new_keys).await
-        }
+        Some(section) => (section.check)(&draft.text),
         None => {
             let names = Vec::from_iter(all.iter().map(|section| section.name));
             Err(invalid("name", format!("must be one of {}", names.join(", "))))
@@ -172,15 +161,6 @@ impl Settings {
 impl Section for Settings {
     const NAME: &str = "workspace";
     const DEFAULT: &str = preset!("workspace");
-    const NEW_KEYS: &[&str] = &[
-        "opt_out_dispositions",
-        "transcribe_waiting",
-        "mask_ibans",
-        "callback_hours",
-        "callback_grace_minutes",
-        "callback_needs_open_queue",
-        "callback_days",
-    ];
 
     fn check(&self) -> Result<()> {
         for (field, codes) in

@@ -103,11 +103,6 @@ async fn a_shopify_token_is_renewed_after_its_day_and_a_refusal_has_its_code(sit
     site.put("connector/shop", &text.replace("X-Shopify-", "X "), None)
         .await
         .refused(400, "auth.header");
-    if site.is_postgres {
-        site.sql("INSERT INTO meta (id, value) VALUES ('maintenance_minute', '1')").await;
-        site.put("connector/shop", &text, None).await.refused(409, "the key auth.header");
-        site.put("connector/shop", &old_shopify(&url), Some("shpat")).await.ok();
-    }
 }
 
 async fn the_salesforce_preset_finds_numbers_as_they_were_typed(site: Site) {

@@ -144,7 +144,7 @@ async fn every_change_has_a_revision_that_can_be_restored(site: Site) {
     let version = |number: u32| format!("# {number}\n{}", preset("overdue"));
     site.put("flow/a", &version(1), None).await.ok();
     site.put("flow/a", &version(1), None).await.ok();
-    // An instance of 0.3.0 records nothing.
+    // 0.3.0 has stored documents without revisions.
     site.sql("UPDATE document SET text = REPLACE(text, '# 1', '# 2')").await;
     site.api.ask("DELETE /v1/documents/flow/a").await.ok();
     let all = history().await;

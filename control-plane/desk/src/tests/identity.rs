@@ -97,7 +97,6 @@ async fn mail_from_imported_addresses_creates_no_contact(site: Site) {
         assert_eq!(site.conversation(&id).await["name"], format!("Customer {n}"));
     }
     assert_eq!(site.rows("contact").await.len(), 60);
-    assert!(site.rows("address").await.is_empty(), "0.3.0 would find them for forged mail");
 
     // Of two contacts with an address, the older one holds it, and the page of the other says so.
     let holder = site.search("c100@example.org").await[0]["id"].take();

@@ -1,8 +1,7 @@
 //! What becomes of the contacts, addresses and tombstones that 0.3.0 has stored.
 
 use desk_operations::privacy;
-use desk_platform::maintenance::{has_older_instance, run_once};
-use desk_platform::{DAY, SECOND, advance_clock, now};
+use desk_platform::{DAY, advance_clock, now};
 use desk_records::contacts::{emails, upgrade};
 use serde_json::json;
 
@@ -78,49 +77,6 @@ async fn the_upgrade_merges_duplicates_and_can_be_undone(site: Site) {
     upgrade::run(&site.desk).await.unwrap();
     assert_eq!(read(&duplicates[1]).await["id"], duplicates[1]);
     assert_eq!(count_people(&site).await, before - 60);
-}
-
-#[tokio::test]
-async fn merges_and_new_keys_wait_until_an_older_instance_has_stopped() {
-    let site = Site::start(true).await;
-    add_mailbox(&site, "").await;
-    let known = site.contact(json!({ "emails": [CUSTOMER] })).await;
-    receive_as_duplicate(&site, CUSTOMER).await;
-    downgrade(&site).await;
-    let is_running = async || {
-        has_older_instance(&site.desk, &mut site.desk.store.read().await.unwrap()).await.unwrap()
-    };
-    let tick =
-        async |number: u32| run_once(&site.desk, now() + number * 10 * SECOND).await.unwrap();
-    tick(0).await;
-    assert!(!is_running().await);
-    for number in 1..20 {
-        // What the maintenance task of 0.3.0 writes, by a clock of its own.
-        site.sql("INSERT INTO meta (id, value) VALUES ('maintenance_minute', '1')").await;
-        tick(number).await;
-    }
-    upgrade::run(&site.desk).await.unwrap();
-    assert_eq!(count_people(&site).await, 2);
-    assert_eq!(
-        contact_of(&site, &receive(&site, "Subject: Meanwhile", "Hello").await).await,
-        known
-    );
-    let text = site.rows("document").await[0]["text"].as_str().unwrap().to_owned() + "\nforms = []";
-    site.put("channel/mail", &text, None).await.refused(409, "cannot read the key forms");
-    for line in ["opt_out_dispositions = []", "transcribe_waiting = true", "callback_days = 2"] {
-        site.put("settings/workspace", line, None).await.refused(409, "cannot read the key");
-    }
-    site.put("settings/workspace", "last_agent_days = 2", None).await.ok();
-
-    // A long outage of the database counts as one interval.
-    tick(1_000).await;
-    assert!(is_running().await);
-    for number in 1_001..1_012 {
-        tick(number).await;
-    }
-    upgrade::run(&site.desk).await.unwrap();
-    assert_eq!(count_people(&site).await, 1);
-    site.put("channel/mail", &text, None).await.ok();
 }
 
 async fn the_upgrade_marks_the_addresses_of_tokens_as_claimed(site: Site) {

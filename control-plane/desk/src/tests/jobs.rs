@@ -131,12 +131,6 @@ async fn the_payloads_of_0_3_0_run_and_new_ones_keep_their_tags(site: Site) {
         failed.len() == 1 && failed[0]["error"] == "its kind is unknown: upgrade desk",
         "{failed:?}"
     );
-
-    site.put("channel/web", super::site::preset("chat"), None).await.ok();
-    let job = site.rows("job").await.remove(0);
-    let [id, payload] = ["id", "payload"].map(|column| job[column].as_str().unwrap());
-    let payload: Value = master.open(&format!("job {id}"), payload).unwrap();
-    assert_eq!(payload, json!({ "kind": "register", "channel": "web" }));
 }
 
 async fn only_a_commit_tells_pages_and_tasks(site: Site) {

@@ -143,7 +143,7 @@ async fn a_snooze_ends_at_its_time_on_any_instance(site: Site) {
     let id = mail(&site, 1, "").await;
     let snooze = || json!({ "status": "snoozed", "snoozed_until": now() + HOUR });
     agent.change(&id, snooze()).await.ok();
-    // An instance of 0.3.0 submits the row's ticket, which must not be the one that has ended.
+    // The row's ticket must not be the one that has ended.
     assert_eq!(site.rows("conversation").await[0]["ticket"], 2);
     assert_eq!(site.tickets::<Conversations>().await, [""; 0]);
     let restarted = site.sibling(&|text| text).await;

@@ -93,7 +93,6 @@ async fn gmail_takes_a_refresh_token_and_its_access_token_is_reused_for_minutes(
     let site = Site::start(false).await;
     let (url, _) = mock(google_tokens).await;
     let oauth = mailbox_oauth("refresh_token", &url, str::to_owned);
-    assert_eq!(oauth.new_key(), Some("grant"));
     let fetch = async |secret| fetch_token(&site.desk.client, &oauth, secret).await;
     for (minutes, token) in [(0, "ya29.0"), (4, "ya29.0"), (2, "ya29.1")] {
         advance_clock(minutes * MINUTE);
@@ -143,7 +142,6 @@ async fn microsoft_says_why_it_gives_no_token_and_no_secret_is_repeated() {
     })
     .await;
     let oauth = mailbox_oauth("microsoftonline", &url, str::to_owned);
-    assert_eq!(oauth.new_key(), None);
     let fetch = async |secret| fetch_token(&site.desk.client, &oauth, secret).await;
     assert_eq!(fetch("current").await.unwrap(), "eyJ0");
     for (secret, end) in [

@@ -149,13 +149,6 @@ async fn a_reply_has_a_signature_and_quotes_no_note(site: Site) {
     assert_eq!(headers["quoted_id"], site.messages(&id, "inbound").await[0]["id"]);
     assert_eq!(headers["html"], "<p><strong>Yes</strong></p>\n<p><em>anna</em></p>\n");
 
-    // 0.3.0 chooses what to run by this tag, and would send the reply without its recipients.
-    let job = site.rows("job").await.into_iter().find(|job| job["kind"] == "send").unwrap();
-    let context = format!("job {}", job["id"].as_str().unwrap());
-    let payload: Value =
-        site.desk.keys.master.open(&context, job["payload"].as_str().unwrap()).unwrap();
-    assert_eq!(payload["kind"], "send_mail");
-
     let text = site.rows("document").await[0]["text"]
         .as_str()
         .unwrap()

@@ -1,18 +1,16 @@
 //! Senders, recipients and duplicates, with Dovecot and Postfix.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use chaos::lab::bin_dir;
 use chaos::lab::desk::Desk;
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
-use chaos::peers::eventually;
 use chaos::peers::postgres::Postgres;
 use serde_json::{Value, json};
 use tests::console::{go, shows};
 use tests::desk::mail::MailServer;
-use tests::desk::{Api, CHAT_SECRET, TIMEOUT, init, start_mesh, write_in_chat};
+use tests::desk::{Api, CHAT_SECRET, init, init_alone, start_mesh, write_in_chat};
 
 use super::page::{click, fill, open};
 use crate::console::pages::inspect;
@@ -171,79 +169,88 @@ fn a_greeting_goes_only_to_the_sender_and_the_check_finds_forms() {
     });
 }
 
-/// Lets the last release read mail from a form and from a known customer. Returns her contact too.
-async fn start_release(dir: &Path, options: &str) -> Result<(Desk, MailServer, Api, String)> {
-    let release = PathBuf::from(std::env::var("VOXMESH_NEWEST_RELEASE").context("use tests/run")?);
-    let mut old = Desk::new(&release.join("debug"), dir.join("old"), "127.0.0.1:8445".parse()?)?;
-    let mesh = "--tenant acme --pop ws://127.0.0.1:1 --centre ws://127.0.0.1:1";
-    old.run(&format!("init --admin you@example.com --url {} {mesh}{options}", old.url())).await?;
-    old.edit("desk.toml", |text| text.replace("reach = []", "reach = ['127.0.0.1']"))?;
-    let mail = MailServer::start(&mut old).await?;
-    old.put("channel mail", "email", "secret", |text| MailServer::configure(&text, "")).await?;
-    old.serve().await?;
-    let api = Api::new(&old).await?;
-    let ana = create_ana(&api).await?;
-    for number in 0..3 {
-        mail.send(&format!(
-            "From: form@example.org\nReply-To: c{number}@example.org\nSubject: Form\n\nHello"
-        ))
-        .await?;
-    }
-    mail.send(&format!("From: {ANA}\nSubject: Lamp\nMessage-ID: <1@example.org>\n\nIt is broken"))
-        .await?;
-    ensure!(find(&api, "Lamp").await?["contact_id"] != *ana, "the release has made no duplicate");
-    Ok((old, mail, api, ana))
+async fn run_sql(dir: &Path, sql: &str) -> Result<()> {
+    let script = "import sqlite3, sys; sqlite3.connect(sys.argv[1]).executescript(sys.argv[2])";
+    let mut python = tokio::process::Command::new("python3");
+    python.args(["-c", script]).arg(dir.join("desk.sqlite")).arg(sql);
+    ensure!(python.status().await?.success(), "{sql}");
+    Ok(())
 }
 
+/// 0.3.0 has stored neither a channel's forms nor the ids of received mail.
 #[test]
-fn long_an_upgrade_merges_a_duplicate_and_keeps_threads_and_forms() {
+fn an_upgraded_mailbox_keeps_its_threads_and_forms() {
     run(async {
         let dir = tempfile::tempdir()?;
-        let (mut old, mail, api, ana) = start_release(dir.path(), "").await?;
-        old.process = None;
-        let mut new = Desk::new(&bin_dir()?, old.dir.clone(), old.address)?;
-        new.environment.clone_from(&old.environment);
-        new.serve().await?;
-        mail.send(&format!("From: {ANA}\nReferences: <1@example.org>\n\nAny news?")).await?;
-        mail.send("From: form@example.org\nReply-To: c9@example.org\nSubject: Later\n\nHello")
+        let mut desk = init_alone(dir.path(), "127.0.0.1:8445", "").await?;
+        let mail = MailServer::start(&mut desk).await?;
+        desk.put("channel mail", "email", "secret", |text| MailServer::configure(&text, ""))
             .await?;
-        ensure!(find(&api, "Later").await?["address"] == "c9@example.org");
-        api.wait_for("/v1/automatic-merges", "/items/0").await?;
-        let lamp = find(&api, "Lamp").await?;
-        ensure!(lamp["contact_id"] == *ana && lamp["received"] == 2, "{lamp}");
-        Ok(())
+        desk.serve().await?;
+        let api = Api::new(&desk).await?;
+        let form = |number: u32| {
+            format!(
+                "From: form@example.org\nReply-To: c{number}@example.org\nSubject: Form {number}\n\nHello"
+            )
+        };
+        for number in 0..3 {
+            mail.send(&form(number)).await?;
+            find(&api, &format!("Form {number}")).await?;
+        }
+        mail.send(&format!(
+            "From: {ANA}\nSubject: Lamp\nMessage-ID: <1@example.org>\n\nIt is broken"
+        ))
+        .await?;
+        find(&api, "Lamp").await?;
+        desk.process = None;
+        run_sql(&desk.dir, "DELETE FROM meta WHERE id = 'mailbox_forms mail'; DELETE FROM mail_id")
+            .await?;
+
+        desk.serve().await?;
+        mail.send(&format!("From: {ANA}\nReferences: <1@example.org>\n\nAny news?")).await?;
+        mail.send(&form(9)).await?;
+        ensure!(find(&api, "Form 9").await?["address"] == "c9@example.org");
+        api.wait_until("/v1/conversations", |list| {
+            let mut items = list["items"].as_array().into_iter().flatten();
+            items.any(|it| it["subject"] == "Lamp" && it["received"] == 2)
+        })
+        .await
+        .map(drop)
     });
 }
 
 #[test]
-fn long_beside_the_last_release_replies_keep_their_cc_and_merges_wait() {
+fn long_beside_the_last_release_replies_keep_their_cc() {
     run(async {
         let dir = tempfile::tempdir()?;
         let server = Postgres::start().await?;
-        let (mut old, mail, old_api, ana) =
-            start_release(dir.path(), &format!(" --database {}", server.url)).await?;
+        let release = PathBuf::from(std::env::var("VOXMESH_PREVIOUS").context("use tests/run")?);
+        let mut old = Desk::new(&release, dir.path().join("old"), "127.0.0.1:8445".parse()?)?;
+        let mesh = "--tenant acme --pop ws://127.0.0.1:1 --centre ws://127.0.0.1:1";
+        old.run(&format!(
+            "init --admin you@example.com --url {} {mesh} --database {}",
+            old.url(),
+            server.url
+        ))
+        .await?;
+        old.edit("desk.toml", |text| text.replace("reach = []", "reach = ['127.0.0.1']"))?;
+        let mail = MailServer::start(&mut old).await?;
+        old.put("channel mail", "email", "secret", |text| MailServer::configure(&text, "")).await?;
+        old.serve().await?;
+        let old_api = Api::new(&old).await?;
+        mail.send(&format!("From: {ANA}\nSubject: Lamp\n\nIt is broken")).await?;
+        let messages = format!("/v1{}", path(&find(&old_api, "Lamp").await?, "/messages"));
+
         let copy = old.add_instance(dir.path().join("new"), "127.0.0.1:8446".parse()?)?;
         let mut new = Desk::new(&bin_dir()?, copy.dir, copy.address)?;
         new.environment.clone_from(&old.environment);
         new.serve().await?;
-        let api = Api { address: new.address, ..old_api };
-        let messages = format!("/v1{}", path(&find(&api, "Lamp").await?, "/messages"));
+        let new_api = Api { address: new.address, ..old_api.clone() };
         // The replies wait for each other, so either instance may claim the later ones.
-        for _ in 0..10 {
+        for api in [&new_api, &old_api].repeat(5) {
             let recipients = json!({ "to": [ANA], "cc": ["ben@example.org"] });
             api.post(&messages, &json!({ "text": "A new lamp", "recipients": recipients })).await?;
         }
-        mail.wait_for_copies("A new lamp", 20).await?;
-        // Longer than desk waits for a sign of the other instance.
-        tokio::time::sleep(Duration::from_secs(80)).await;
-        ensure!(
-            find(&api, "Lamp").await?["contact_id"] != *ana,
-            "it was merged beside the release"
-        );
-        old.process = None;
-        eventually("the duplicate is merged", Duration::from_secs(70) + TIMEOUT, async || {
-            Ok((find(&api, "Lamp").await?["contact_id"] == *ana).then_some(()))
-        })
-        .await
+        mail.wait_for_copies("A new lamp", 20).await.map(drop)
     });
 }

@@ -159,10 +159,8 @@ fn long_the_last_release_keeps_serving_while_this_one_upgrades_its_database() {
     run(async {
         let dir = tempfile::tempdir()?;
         let server = Postgres::start().await?;
-        let release =
-            PathBuf::from(std::env::var("VOXMESH_NEWEST_RELEASE").context("use tests/run")?);
-        let mut old =
-            Desk::new(&release.join("debug"), dir.path().join("old"), "127.0.0.1:8445".parse()?)?;
+        let release = PathBuf::from(std::env::var("VOXMESH_PREVIOUS").context("use tests/run")?);
+        let mut old = Desk::new(&release, dir.path().join("old"), "127.0.0.1:8445".parse()?)?;
         let mesh = "--tenant acme --pop ws://127.0.0.1:1 --centre ws://127.0.0.1:1";
         old.run(&format!(
             "init --admin you@example.com --url {} {mesh} --database {}",
@@ -191,11 +189,11 @@ fn long_the_last_release_keeps_serving_while_this_one_upgrades_its_database() {
         let mut new = Desk::new(&bin_dir()?, copy.dir, copy.address)?;
         new.serve().await?;
         let new_api = Api { address: new.address, ..old_api.clone() };
-        // A request that is under way during the migration may fail, as in a failover of the database.
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        ensure!(read_often().await?.iter().all(|after| *after == before));
-        let upgraded =
-            new_api.wait_until(&first, |it| it["conversation"]["question"] == "Question 2").await?;
+        // A request that is under way during a migration may fail, as in a failover of the database.
+        let after =
+            eventually("the release answers", TIMEOUT, async || Ok(read_often().await.ok()));
+        ensure!(after.await?.iter().all(|after| *after == before));
+        let upgraded = new_api.get(&first).await?;
         ensure!(upgraded["conversation"]["number"] == 100_003, "{upgraded}");
         let texts = |file: &Value| {
             Vec::from_iter(
@@ -218,9 +216,6 @@ fn long_the_last_release_keeps_serving_while_this_one_upgrades_its_database() {
         new_api.wait_until(&path(1, ""), |it| it["conversation"]["status"] == "open").await?;
         new_api.wait_until("/v1/conversations", |it| it["items"][0]["number"] == 100_004).await?;
 
-        let refusal =
-            new.put("channel web", "chat", "", |text| format!("keep_owner = true\n{text}")).await;
-        ensure!(format!("{refusal:?}").contains("0.3.0"), "{refusal:?}");
         let contact = shown["conversation"]["contact_id"].as_str().context("no contact")?;
         old_api.post(&format!("/v1/contacts/{contact}/erasure"), &json!({})).await?;
         ensure!(new_api.exchange(&format!("GET {}", path(1, "")), &Value::Null).await?.0 == 404);

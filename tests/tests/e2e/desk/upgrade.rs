@@ -94,9 +94,9 @@ async fn upgrade_at_work(options: &str) -> Result<()> {
 }
 
 async fn start_release(options: &str) -> Result<(Mesh, Desk)> {
-    let release = PathBuf::from(std::env::var("VOXMESH_NEWEST_RELEASE").context("use tests/run")?);
+    let release = PathBuf::from(std::env::var("VOXMESH_PREVIOUS").context("use tests/run")?);
     let nodes = ["fra1", "iad1"];
-    let mesh = start_mesh_with(&nodes, |plan| plan.bin_dir = release.join("debug")).await?.mesh;
+    let mesh = start_mesh_with(&nodes, |plan| plan.bin_dir = release.clone()).await?.mesh;
     let mut desk =
         Desk::init_with(&mesh, "acme", &[mesh.site("fra1")?], mesh.apps(), options).await?;
     desk.edit("centre.toml", |text| text.replace("wrap_s = 60", "wrap_s = 0"))?;

@@ -178,7 +178,6 @@ struct ActionJob {
 #[async_trait]
 impl Job for ActionJob {
     const KIND: &str = "connector_action";
-    const TAG: &str = "action";
     const IS_DISCARDABLE: bool = true;
 
     async fn run(self, desk: &Desk, id: &str) -> Result<()> {

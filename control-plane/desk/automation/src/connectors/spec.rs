@@ -8,7 +8,6 @@ use desk_platform::config::parse_toml;
 use desk_platform::documents::Draft;
 use desk_platform::error::{check_name, check_range, check_url, invalid};
 use desk_platform::http::client::OAuth;
-use desk_platform::maintenance::check_no_older_instance;
 use desk_platform::store::Db;
 use desk_platform::{Desk, template};
 use schemars::JsonSchema;
@@ -113,7 +112,7 @@ impl Connector {
     }
 }
 
-pub(super) async fn check(desk: &Desk, db: &mut Db, draft: &Draft) -> Result<()> {
+pub(super) async fn check(desk: &Desk, _: &mut Db, draft: &Draft) -> Result<()> {
     let Draft { name, text, secret, kept_from } = draft;
     let connector = Connector::parse(text)?;
     check_url("url", &connector.url)?;
@@ -128,12 +127,7 @@ pub(super) async fn check(desk: &Desk, db: &mut Db, draft: &Draft) -> Result<()>
         .is_some_and(|old| old.origins() != connector.origins());
     ensure!(!has_moved, invalid("secret", "must be entered again when the server changes"));
     match &connector.auth {
-        Some(Auth::Oauth(oauth)) => {
-            oauth.check("auth", secret)?;
-            if let Some(key) = oauth.new_key() {
-                check_no_older_instance(desk, db, &format!("the key auth.{key}")).await?;
-            }
-        }
+        Some(Auth::Oauth(oauth)) => oauth.check("auth", secret)?,
         Some(Auth::Header { name }) => ensure!(
             name.parse::<HeaderName>().is_ok(),
             invalid("auth.name", "is not the name of a header")

@@ -2,7 +2,6 @@
 
 use anyhow::Result;
 use desk_platform::documents::{Document, DocumentDeleted, DocumentKind, DocumentStored, Draft};
-use desk_platform::maintenance::check_no_older_instance;
 use desk_platform::store::Db;
 use desk_platform::{Desk, packs};
 use desk_records::cases::already_decided;
@@ -14,15 +13,9 @@ use crate::connectors;
 use crate::knowledge::index::{self, FlowChanges, Intent};
 
 /// A flow that 0.3.0 has stored may write unconfirmed, until its text changes.
-pub(super) async fn check_draft(desk: &Desk, db: &mut Db, draft: &Draft) -> Result<()> {
+pub(super) async fn check_draft(_: &Desk, db: &mut Db, draft: &Draft) -> Result<()> {
     validation::check(db, &draft.text).await?;
     let flow = Flow::parse(&draft.text)?;
-    if flow.title.is_some() || flow.steps.values().any(|step| step.confirm.is_some()) {
-        check_no_older_instance(desk, db, "a flow with title or confirm").await?;
-    }
-    if flow.is_rule() || flow.steps.values().any(|step| step.change.is_some()) {
-        check_no_older_instance(desk, db, "a rule, or a flow with change").await?;
-    }
     validation::check_rule(db, &flow, &draft.text).await?;
     let is_stored =
         Document::find(db, DOCUMENT, &draft.name).await?.is_some_and(|it| it.text == draft.text);

@@ -19,12 +19,10 @@ use axum::Router;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use desk_platform::documents::DocumentStored;
 use desk_platform::error::{invalid, not_found};
 use desk_platform::health::Level;
 use desk_platform::http::{Api, raw_routes};
 use desk_platform::language::Text;
-use desk_platform::maintenance::check_no_older_instance;
 use desk_platform::roles::Scope;
 use desk_platform::store::{Db, Treatment, args};
 use desk_platform::{App, Desk, HOUR};
@@ -170,7 +168,6 @@ pub(crate) fn register(app: &mut App) {
     app.raw_routes(routes);
     app.routes(staff_routes);
     app.job::<mail::MailReply>();
-    app.on(refuse_new_keys);
     app.on(visit::create);
     app.on(mail::schedule);
     app.on(presence::handle_start);
@@ -181,28 +178,6 @@ pub(crate) fn register(app: &mut App) {
     app.tables(Treatment::Retained, &["chat_mail"]);
     let fix = "set the channel's mail_channel to an e-mail channel, or ask_address = \"never\"";
     app.check("web chat", Level::Warning, fix, |desk| Box::pin(check::check_all(desk)));
-}
-
-/// An instance of 0.3.0 cannot open a channel with a key that it does not know.
-async fn refuse_new_keys(desk: &Desk, db: &mut Db, stored: &DocumentStored) -> Result<()> {
-    if stored.kind != channel::DOCUMENT {
-        return Ok(());
-    }
-    let channel = Channel::find(desk, db, &stored.name).await?;
-    let Some(chat) = channel.as_ref().and_then(Channel::settings::<Chat>) else { return Ok(()) };
-    let keys = [
-        ("color", chat.color.is_some()),
-        ("logo", chat.logo.is_some()),
-        ("side", chat.side.is_some()),
-        ("help_centre", chat.help_centre.is_some()),
-        ("ask_address", chat.ask_address.is_some()),
-        ("mail_channel", chat.mail_channel.is_some()),
-        ("mails_per_day", chat.mails_per_day.is_some()),
-        ("file_types", chat.file_types.is_some()),
-        ("upload_mib_per_day", chat.upload_mib_per_day.is_some()),
-    ];
-    let Some((key, _)) = keys.iter().find(|(_, is_set)| *is_set) else { return Ok(()) };
-    check_no_older_instance(desk, db, &format!("the key {key}")).await
 }
 
 fn staff_routes(api: &mut Api) {

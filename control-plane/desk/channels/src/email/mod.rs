@@ -282,17 +282,6 @@ impl Adapter for Email {
             .collect()
     }
 
-    fn new_key(&self) -> Option<&'static str> {
-        let keys = [
-            ("forms", self.forms.is_some()),
-            ("signature", self.signature.is_some()),
-            ("format", self.format.is_some()),
-            ("automatic_per_hour", self.automatic_per_hour.is_some()),
-        ];
-        let own = keys.into_iter().find_map(|(key, is_set)| is_set.then_some(key));
-        own.or_else(|| self.oauth.as_ref()?.new_key())
-    }
-
     fn validate(&self, secret: &str) -> Result<()> {
         for (key, text) in [("imap", &self.imap), ("smtp", &self.smtp)] {
             let is_valid = Url::parse(text).is_ok_and(|url| {

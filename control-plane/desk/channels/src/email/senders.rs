@@ -65,7 +65,7 @@ fn row(channel: &str) -> String {
 }
 
 /// Returns the forms that the upgrade from 0.3.0 has found, or nothing if it has yet to look. They are not
-/// written into the channel's document, which 0.3.0 could then not read and the next `desk put` would replace.
+/// written into the channel's document, which the next `desk put` would replace.
 pub(super) async fn load_forms(
     desk: &Desk,
     db: &mut Db,

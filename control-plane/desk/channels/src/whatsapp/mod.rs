@@ -109,18 +109,6 @@ impl Adapter for WhatsApp {
         meta::validate("phone_number_id", &self.phone_number_id, secret)
     }
 
-    fn new_key(&self) -> Option<&'static str> {
-        let keys = self.templates.iter().flat_map(|it| {
-            let header = it.header.as_ref().map(|_| "header");
-            [
-                header,
-                it.header_media.map(|_| "header_media"),
-                it.buttons.as_ref().map(|_| "buttons"),
-            ]
-        });
-        self.business_account_id.as_ref().map(|_| "business_account_id").or(keys.flatten().next())
-    }
-
     fn verify(&self, link: &Link<'_>, webhook: &Webhook) -> bool {
         meta::verify(link, webhook)
     }

@@ -308,7 +308,6 @@ impl Dialler {
         let queue = self.queues.get(&campaign.queue);
         let queue = queue.with_context(|| format!("the centre has no queue {}", campaign.queue))?;
         ensure!(queue.open, "the queue {} is closed", queue.name);
-        // A router of 0.3.0 does not say who is in a call, so nobody is expected to become free.
         let busy = queue.channels.get(VOICE).map_or(0, |calls| calls.busy);
         let is_predictive = campaign.mode == Mode::Predictive;
         let free = queue.free_for_calls.saturating_sub(if is_predictive { leaving } else { 0 });

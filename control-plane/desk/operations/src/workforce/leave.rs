@@ -1,4 +1,4 @@
-//! Changes an agent's leave. It is stored in the settings, where 0.3.0 reads it too.
+//! Changes an agent's leave. It is stored in the settings.
 
 use std::ops::RangeInclusive;
 

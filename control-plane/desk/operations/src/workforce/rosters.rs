@@ -126,7 +126,7 @@ async fn load_staying(db: &mut Db, monday: Date, slot: i64) -> Result<Vec<Shift>
     Ok(shifts)
 }
 
-/// It is derived from the rows, because an instance of 0.3.0 would not count its changes.
+/// Returns a hash of the week's shifts and the settings' version.
 async fn read_version(cx: &Context, db: &mut Db, monday: Date) -> Result<String> {
     let settings = Document::find(db, DOCUMENT, Workforce::NAME).await?.map_or(0, |it| it.version);
     let mut shifts = load_around(db, monday).await?;

@@ -10,11 +10,10 @@ use crate::access::users::{User, UserInput, store_totp};
 use crate::error::{conflict, forbidden, not_found};
 use crate::http::{Api, Context, Done, Empty, Id, List, NoParams};
 use crate::ids::UserId;
-use crate::maintenance::check_no_older_instance;
 use crate::roles::Scope;
 use crate::security::Security;
 use crate::settings::Section as _;
-use crate::store::{Db, args};
+use crate::store::args;
 use crate::{Desk, audit};
 
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
@@ -72,17 +71,8 @@ async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<User>> {
     Ok(User::all(&mut cx.store.read().await?).await?.into())
 }
 
-/// An instance of 0.3.0 would show a confined user everything.
-async fn check_confinement(cx: &Context, db: &mut Db, user: &UserInput) -> Result<()> {
-    if user.is_confined == Some(true) {
-        check_no_older_instance(cx, db, "a confined user").await?;
-    }
-    Ok(())
-}
-
 async fn create(cx: Context, _: NoParams, user: UserInput) -> Result<Done> {
     let mut db = cx.store.write().await?;
-    check_confinement(&cx, &mut db, &user).await?;
     let id = user.store(&cx, &mut db, None).await?;
     cx.commit(db, "user.create", &id).await
 }
@@ -90,7 +80,6 @@ async fn create(cx: Context, _: NoParams, user: UserInput) -> Result<Done> {
 async fn replace(cx: Context, Id { id }: Id, user: UserInput) -> Result<Done> {
     let mut db = cx.store.write().await?;
     let was_disabled = User::find(&mut db, "id", &id).await?.map(|it| it.rights.is_disabled);
-    check_confinement(&cx, &mut db, &user).await?;
     user.store(&cx, &mut db, Some(&id)).await?;
     if was_disabled != Some(user.rights.is_disabled) {
         let action = if user.rights.is_disabled { "user.disable" } else { "user.enable" };

@@ -85,7 +85,6 @@ pub struct Mesh {
     pub signing_key: PathBuf,
     /// The secrets of the tenant's apps, one on each line.
     pub secret_file: PathBuf,
-    /// Application nodes of 0.3.0 do not send it.
     #[serde(default)]
     pub require_node_signature: bool,
     pub pops: Vec<String>,

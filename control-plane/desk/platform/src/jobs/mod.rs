@@ -57,8 +57,6 @@ pub const ALL_QUEUES: &[Queue] =
 #[async_trait]
 pub trait Job: Serialize + DeserializeOwned + Send + Sync + 'static {
     const KIND: &str;
-    /// The field `kind` of the stored payload, by which instances of 0.3.0 choose what to run.
-    const TAG: &str = Self::KIND;
     const QUEUE: Queue = Queue::General;
     /// Whether an administrator may delete it after a failure.
     const IS_DISCARDABLE: bool = false;
@@ -130,12 +128,7 @@ pub fn is_full(desk: &Desk) -> bool {
 }
 
 fn seal<J: Job>(desk: &Desk, id: &str, job: &J) -> Result<String> {
-    let mut payload = serde_json::to_value(job)?;
-    payload
-        .as_object_mut()
-        .context("a job must have named fields")?
-        .insert("kind".into(), J::TAG.into());
-    desk.keys.master.seal(&format!("job {id}"), &payload)
+    desk.keys.master.seal(&format!("job {id}"), job)
 }
 
 pub async fn add<J: Job>(desk: &Desk, db: &mut Db, job: &J, lane: Option<&str>) -> Result<String> {

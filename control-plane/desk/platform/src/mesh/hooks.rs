@@ -6,13 +6,12 @@ use anyhow::{Result, ensure};
 use aws_lc_rs::hmac;
 use axum::body::Bytes;
 use axum::extract::Request;
+use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use mesh_storage::http::multipart;
-use mesh_storage::http::signature::NODE_HEADER;
 use mesh_web::request::header;
 
 use crate::Desk;
@@ -116,11 +115,6 @@ pub fn customer(form: &Form) -> &str {
     let is_outbound =
         form.get("Direction").is_some_and(|direction| direction.starts_with("outbound"));
     form.get(if is_outbound { "To" } else { "From" }).map_or("", String::as_str)
-}
-
-/// Returns false for a node of 0.3.0 or earlier.
-pub fn is_from_current_node(headers: &HeaderMap) -> bool {
-    headers.contains_key(NODE_HEADER)
 }
 
 pub fn is_test_call(form: &Form) -> bool {

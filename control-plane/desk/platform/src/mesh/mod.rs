@@ -85,7 +85,7 @@ pub fn check_node_signature(
     let time = texts.into_iter().find_map(|text| verify_node(&secrets, text.as_ref(), header));
     let time = time.and_then(|time| u32::try_from(time).ok());
     let age = time.map(|time| Timestamp::from_secs(time.into()).abs_diff(now()));
-    let fix = "check both clocks; mesh.require_node_signature needs application nodes of 0.4.0";
+    let fix = "check both clocks, and that no proxy removes the header Voxmesh-Signature";
     ensure!(age.is_some_and(|age| age <= CLOCK_TOLERANCE), crate::error::bad_signature(fix));
     Ok(())
 }

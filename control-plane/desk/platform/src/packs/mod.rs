@@ -20,7 +20,6 @@ use crate::documents::{Document, DocumentDeleted, DocumentKind, DocumentStored, 
 use crate::error::{check_country, invalid};
 use crate::health::Level;
 use crate::language::{Text, primary, read_tag};
-use crate::maintenance::check_no_older_instance;
 use crate::phrases::{Phrase, Token, replace, tokens};
 use crate::store::Db;
 use crate::{App, Desk, Timestamp, now};
@@ -30,26 +29,6 @@ pub const MARKET: DocumentKind = DocumentKind("market");
 
 /// Another instance, or a command, may have changed a pack.
 const CACHE_LIFETIME: Duration = Duration::from_secs(2);
-
-/// 0.3.0 cannot read a pack that has one of these.
-const NEW_LOCALE_KEYS: &[&str] = &[
-    "code_triggers",
-    "reference_words",
-    "linking_words",
-    "change_words",
-    "expiry_words",
-    "person_phrases",
-    "cancel_phrases",
-    "repeat_phrases",
-    "goodbye_phrases",
-    "unhelpful_phrases",
-    "yes_words",
-    "no_words",
-    "more_words",
-    "thanks_phrases",
-    "backchannel_words",
-    "digit_names",
-];
 
 macro_rules! built_in {
     ($folder:literal: $($name:literal),*) => {
@@ -142,30 +121,13 @@ fn parse_locale(name: &str, text: &str) -> Result<LocalePack> {
     parse_with_defaults(built_in, text)
 }
 
-async fn check_locale(desk: &Desk, db: &mut Db, Draft { name, text, .. }: &Draft) -> Result<()> {
+async fn check_locale(_: &Desk, _: &mut Db, Draft { name, text, .. }: &Draft) -> Result<()> {
     let is_tag = read_tag(name).as_ref() == Some(name);
     ensure!(is_tag, invalid("name", "must be a language tag such as de or es-MX"));
-    check_new_keys(desk, db, text, NEW_LOCALE_KEYS).await?;
     let pack = parse_locale(name, text)?;
     let is_complete = matches!(pack.digit_names.len(), 0 | 10);
     ensure!(is_complete, invalid("digit_names", "must have the ten names from zero to nine"));
     check_required(&pack.required.unwrap_or_default())
-}
-
-/// Refuses a document with one of the keys while an instance of 0.3.0 runs.
-pub(crate) async fn check_new_keys(
-    desk: &Desk,
-    db: &mut Db,
-    text: &str,
-    keys: &[&str],
-) -> Result<()> {
-    let table: toml::Table = parse_toml(text)?;
-    let has = |key: &str| match key.split_once('.') {
-        Some((outer, inner)) => table.get(outer).is_some_and(|it| it.get(inner).is_some()),
-        None => table.contains_key(key),
-    };
-    let Some(key) = keys.iter().find(|key| has(key)) else { return Ok(()) };
-    check_no_older_instance(desk, db, &format!("the key {key}")).await
 }
 
 async fn check_market(_: &Desk, _: &mut Db, Draft { name, text, .. }: &Draft) -> Result<()> {

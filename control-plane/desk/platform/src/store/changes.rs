@@ -16,9 +16,9 @@ const REPLAY: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Change {
-    /// Such as `call`. It is empty if an instance of 0.3.0 has made the change.
+    /// Such as `call`.
     pub(crate) kind: String,
-    /// The record's id, or `ID/KIND` for a part of a record. This is all that 0.3.0 sends.
+    /// The record's id, or `ID/KIND` for a part of a record.
     pub(crate) path: String,
     /// A signal, such as that somebody types, names no stored change and reaches only its followers.
     pub(crate) is_signal: bool,

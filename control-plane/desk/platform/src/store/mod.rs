@@ -5,6 +5,7 @@
 
 mod changes;
 mod disk;
+pub(crate) mod older_instance;
 mod pooler;
 mod pools;
 mod postgres;
@@ -286,7 +287,7 @@ impl Db {
         Ok(())
     }
 
-    async fn migrate(mut self) -> Result<()> {
+    async fn migrate(mut self, store: &Store) -> Result<()> {
         self.lock("migrations").await?;
         // Ids and hashes must sort by their bytes.
         let text = if self.is_postgres() { "TEXT COLLATE \"C\"" } else { "TEXT" };
@@ -298,6 +299,7 @@ impl Db {
             applied <= SCHEMA_VERSION + 1,
             "the database is from a much newer desk: upgrade this one"
         );
+        Box::pin(older_instance::ensure_stopped(store, &mut self)).await?;
         for statement in MIGRATIONS.iter().skip(applied).flat_map(|sql| sql.split_terminator(";\n"))
         {
             self.run(&statement.replace("TEXT", text), args![]).await?;

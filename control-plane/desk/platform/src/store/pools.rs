@@ -107,7 +107,7 @@ impl Store {
             changes: Arc::default(),
             signing_key: Arc::default(),
         };
-        let migrated = async { store.write().await?.migrate().await };
+        let migrated = async { store.write().await?.migrate(&store).await };
         migrated.await.with_context(unusable)?;
         Ok(store)
     }

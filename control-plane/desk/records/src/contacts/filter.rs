@@ -1,7 +1,7 @@
 //! Selects contacts by tag and company.
 //!
 //! The table `term` does not say which field has a word, so it only gives candidates, which are decrypted and
-//! compared. Terms for each field would outlast an erasure by an instance of 0.3.0, which could not name them.
+//! compared.
 
 use anyhow::{Result, ensure};
 use desk_platform::error::{check_line, invalid};

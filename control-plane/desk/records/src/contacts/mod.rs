@@ -47,8 +47,8 @@ pub fn register(app: &mut App) {
     app.routes(api::routes);
     app.routes(duplicates::routes);
     app.add(SealedColumn { table: "contact", column: "data_key", prefix: "", has_minors: true });
-    app.periodic("contacts", UPGRADE_INTERVAL, |desk| Box::pin(upgrade::run(desk)));
-    app.check("contacts", Level::Warning, "upgrade every instance", |desk| {
+    app.backfill("contacts", UPGRADE_INTERVAL, |desk| Box::pin(upgrade::run(desk)));
+    app.check("contacts", Level::Warning, "set minors_key in desk.toml", |desk| {
         Box::pin(upgrade::check(desk))
     });
     // A refusal holds after an erasure.

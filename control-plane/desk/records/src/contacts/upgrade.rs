@@ -1,13 +1,9 @@
-//! Takes over the contacts that 0.3.0 has stored or changed. It can be repeated, and follows an instance of
-//! 0.3.0 that still runs.
-//!
-//! Indexing their addresses changes nothing that 0.3.0 reads. The merges wait until it has stopped, because it
-//! would give a merged person's data to a flow that unverified mail has started.
+//! Takes over the contacts that 0.3.0 has stored: indexes their addresses, and merges the duplicates that its
+//! e-mail channel has made. It can be repeated.
 
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use desk_platform::maintenance::has_older_instance;
 use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Db, args};
 use desk_platform::{DAY, Desk, Timestamp, audit, now};
@@ -26,17 +22,15 @@ fn has_minors_key(desk: &Desk) -> bool {
     desk.keys.of_class(true).is_ok()
 }
 
-pub async fn run(desk: &Desk) -> Result<()> {
+/// Returns false if merges wait for an instance that has the key of minors.
+pub async fn run(desk: &Desk) -> Result<bool> {
     index_addresses(desk).await?;
     loop {
         let mut db = desk.store.read().await?;
         let sql = "SELECT id FROM contact WHERE automatic_merge = 'pending' ORDER BY id LIMIT $1";
         let ids: Vec<ContactId> = db.all(sql, args![BATCH]).await?;
-        if ids.is_empty()
-            || has_older_instance(desk, &mut db).await?
-            || !can_file_mail(desk, &mut db).await?
-        {
-            return Ok(());
+        if ids.is_empty() || !can_file_mail(desk, &mut db).await? {
+            return Ok(ids.is_empty());
         }
         drop(db);
         let mut db = desk.store.write().await?;
@@ -202,8 +196,8 @@ pub(super) async fn check(desk: &Desk) -> Result<String> {
     let sql = "SELECT COUNT(*) FROM contact WHERE automatic_merge = 'pending'";
     let pending: i64 = db.one(sql, args![]).await?.unwrap_or(0);
     ensure!(
-        pending == 0 || !has_older_instance(desk, &mut db).await?,
-        "{pending} contacts that e-mail has created are not merged while an instance of 0.3.0 runs"
+        pending == 0 || can_file_mail(desk, &mut db).await?,
+        "{pending} contacts that e-mail has created are not merged without the key of minors"
     );
     Ok(format!("{pending} wait for an automatic merge"))
 }

@@ -1,4 +1,4 @@
-//! Changes of a conversation that its history shows. They are no `Event`s, because 0.3.0 refuses unknown ones.
+//! Changes of a conversation that its history shows. Unlike an `Event`, each can have fields.
 
 use desk_platform::Timestamp;
 use desk_platform::ids::UserId;

@@ -265,7 +265,6 @@ pub(super) async fn fetch_later(
 #[async_trait]
 impl Job for FetchAttachment {
     const KIND: &str = "fetch_attachment";
-    const TAG: &str = "fetch";
 
     async fn run(self, desk: &Desk, _: &str) -> Result<()> {
         fetch(desk, &self.message, self.index).await

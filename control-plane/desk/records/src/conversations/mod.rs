@@ -91,7 +91,7 @@ pub fn register(app: &mut App) {
     app.periodic("snoozes", deadlines::SNOOZE_INTERVAL, |desk| {
         Box::pin(deadlines::end_snoozes(desk, now()))
     });
-    app.periodic("conversation upgrade", upgrade::INTERVAL, |desk| {
+    app.backfill("conversation upgrade", upgrade::INTERVAL, |desk| {
         Box::pin(upgrade::sync_all(desk))
     });
     app.periodic("timings", SWEEP_INTERVAL, |desk| Box::pin(timing::delete_orphans(desk)));

@@ -121,11 +121,7 @@ pub(super) async fn add_job(
 ) -> Result<()> {
     let job = SendMessage { message: message.to_owned(), since: now() };
     let lane = format!("send {conversation}");
-    let sql = "SELECT id FROM message WHERE id = $1 AND mail IS NOT NULL";
-    match db.exists(sql, args![message]).await? {
-        true => jobs::add(desk, db, &SendMail(job), Some(&lane)).await.map(drop),
-        false => jobs::add(desk, db, &job, Some(&lane)).await.map(drop),
-    }
+    jobs::add(desk, db, &job, Some(&lane)).await.map(drop)
 }
 
 impl Conversation {
@@ -250,22 +246,6 @@ impl Job for SendMessage {
 
     async fn run(self, desk: &Desk, _: &str) -> Result<()> {
         deliver(desk, &self.message, self.since).await
-    }
-}
-
-/// The same job with a tag that 0.3.0 cannot read, so that it leaves the mail to a newer instance. It would
-/// send only the text, and only to the customer.
-#[derive(Serialize, Deserialize)]
-struct SendMail(SendMessage);
-
-#[async_trait]
-impl Job for SendMail {
-    const KIND: &str = SendMessage::KIND;
-    const TAG: &str = "send_mail";
-    const QUEUE: jobs::Queue = SendMessage::QUEUE;
-
-    async fn run(self, desk: &Desk, id: &str) -> Result<()> {
-        self.0.run(desk, id).await
     }
 }
 

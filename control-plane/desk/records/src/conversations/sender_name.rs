@@ -5,7 +5,6 @@ use async_trait::async_trait;
 use desk_platform::Desk;
 use desk_platform::error::Retry;
 use desk_platform::jobs::{self, Job};
-use desk_platform::maintenance::has_older_instance;
 use desk_platform::redaction::text::mask_cards_in_field;
 use desk_platform::store::Db;
 use desk_platform::words::excerpt;
@@ -28,7 +27,6 @@ pub(super) async fn fetch_later(
 ) -> Result<()> {
     if channel.adapter.limits().has_profiles
         && conversation.contact.profile(&desk.keys)?.name.is_empty()
-        && !has_older_instance(desk, db).await?
     {
         jobs::add(desk, db, &FetchName { conversation: conversation.id.clone() }, None).await?;
     }

@@ -315,7 +315,7 @@ impl Conversation {
             .await
     }
 
-    /// Also retires the ticket: a router would answer a repetition by 0.3.0 with its end, which closes it.
+    /// Also retires the ticket: a router would answer its repetition with its end, which closes the conversation.
     const fn pause(&mut self, status: Status) {
         self.row.status = status;
         self.row.ticket += 1;

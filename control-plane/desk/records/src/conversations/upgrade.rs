@@ -1,7 +1,6 @@
-//! Fills in what 0.3.0 does not write: numbers, deadlines, timings and the end of a pause.
+//! Fills in what 0.3.0 has not written: numbers, deadlines, timings and the end of a pause.
 //!
-//! This version keeps `synced_at` equal to `updated_at`. A row in which they differ is from before the upgrade,
-//! or was changed by an instance of 0.3.0 on the same database.
+//! This version keeps `synced_at` equal to `updated_at`. A row in which they differ was last stored by 0.3.0.
 
 use std::time::{Duration, Instant};
 
@@ -41,8 +40,8 @@ async fn time_deleted(desk: &Desk) -> Result<()> {
     db.commit().await
 }
 
-/// Works for at most one interval, on the newest first.
-pub async fn sync_all(desk: &Desk) -> Result<()> {
+/// Works for at most one interval, on the newest first. Returns whether there was nothing to do.
+pub async fn sync_all(desk: &Desk) -> Result<bool> {
     time_deleted(desk).await?;
     let began = Instant::now();
     let sql = "SELECT id FROM conversation AS c WHERE synced_at <> updated_at \
@@ -54,7 +53,7 @@ pub async fn sync_all(desk: &Desk) -> Result<()> {
         Conversation::lock(desk, &mut db, id).await?;
         db.commit().await?;
     }
-    Ok(())
+    Ok(ids.is_empty())
 }
 
 pub(super) async fn check(desk: &Desk) -> Result<String> {

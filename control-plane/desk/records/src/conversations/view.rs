@@ -41,7 +41,7 @@ pub struct ConversationView {
     pub created_at: Timestamp,
     pub updated_at: Timestamp,
     disposition: Option<String>,
-    /// From 100001. It is null for a moment after an instance of 0.3.0 has begun the conversation.
+    /// From 100001. It can be null for a while after an upgrade from 0.3.0, or a restore of its backup.
     number: Option<i64>,
     status: Status,
     snoozed_until: Option<Timestamp>,

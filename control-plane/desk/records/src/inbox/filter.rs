@@ -202,7 +202,7 @@ impl Filter {
     }
 }
 
-/// 0.3.0 changes the state without the status, which therefore counts only while the state is active.
+/// The column `work_status` counts only while the state is active.
 const fn has_status(status: Status) -> &'static str {
     match status {
         Status::Open => {

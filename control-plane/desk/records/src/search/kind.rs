@@ -19,7 +19,7 @@ pub(super) struct Columns {
     /// It has an index.
     pub(super) began_at: &'static str,
     pub(super) changed_at: &'static str,
-    /// A number that changes with the texts, also if a desk without search has changed them. 0 without texts.
+    /// A number that changes with the texts, also if 0.3.0 has changed them. 0 without texts.
     pub(super) stamp: &'static str,
 }
 
@@ -32,7 +32,7 @@ impl Kind {
 
     pub(super) const fn columns(self) -> Columns {
         match self {
-            // `conversations` itself notices what an older desk has changed.
+            // `conversations` itself notices what 0.3.0 has changed.
             Self::Conversation => Columns {
                 table: "conversation",
                 contact_id: "c.contact_id",

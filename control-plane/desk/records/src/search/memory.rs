@@ -146,7 +146,7 @@ pub fn count_in_memory(desk: &Desk) -> usize {
 }
 
 /// Drops the filters whose rows are gone. A deleted row leaves no trace, so it compares counts.
-pub(super) async fn forget_deleted(desk: &Desk) -> Result<()> {
+pub async fn forget_deleted(desk: &Desk) -> Result<()> {
     let memory = desk.state::<Memory>();
     let ranges = Vec::from_iter(
         memory

@@ -28,7 +28,7 @@ use desk_platform::store::{Cell, Treatment, placeholders};
 pub use self::find::{Match, Request, Selection, find};
 pub use self::indexer::index_queued;
 pub use self::kind::Kind;
-pub use self::memory::count_in_memory;
+pub use self::memory::{count_in_memory, forget_deleted};
 pub use self::query::Excerpt;
 pub use self::queue::{mark_added, mark_created, mark_stale};
 pub use self::source::{Part, Row, Source, Text};
@@ -40,7 +40,10 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) fn register(app: &mut App) {
     app.periodic("search index", INDEX_INTERVAL, |desk| Box::pin(index_queued(desk)));
     app.periodic("search memory", INDEX_INTERVAL, |desk| Box::pin(memory::follow(desk)));
-    app.periodic("search sweep", SWEEP_INTERVAL, |desk| Box::pin(sweep(desk)));
+    app.periodic("search deletions", SWEEP_INTERVAL, |desk| Box::pin(forget_deleted(desk)));
+    app.backfill("search sweep", SWEEP_INTERVAL, |desk| {
+        Box::pin(async { sweep(desk).await.map(|()| true) })
+    });
     // It has only ids, for a few seconds.
     app.tables(Treatment::Retained, &["search_queue"]);
     let fix = "keep desk serve running, with minors_key if there are minors, and read its log";

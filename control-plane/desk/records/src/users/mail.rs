@@ -11,7 +11,7 @@ use desk_platform::health::Level;
 use desk_platform::http::limits::{Admission, Rate, throttled};
 use desk_platform::http::{Api, Context, Done, Empty, Id, NoParams};
 use desk_platform::jobs::{self, Job};
-use desk_platform::maintenance::{check_no_older_instance, restored_at};
+use desk_platform::maintenance::restored_at;
 use desk_platform::roles::Scope;
 use desk_platform::security::Security;
 use desk_platform::settings::Section as _;
@@ -52,8 +52,6 @@ fn routes(api: &mut Api) {
 }
 
 async fn find_channel(desk: &Desk, db: &mut Db) -> Result<Channel> {
-    // Its reader of the mailbox would show a link that has bounced.
-    check_no_older_instance(desk, db, "login links by e-mail").await?;
     let name = Security::load(db).await?.mail_channel;
     let channel = Channel::find(desk, db, &name).await?.filter(|it| it.kind == channel::EMAIL);
     let fix = "set mail_channel in Settings, Security";

@@ -3,7 +3,6 @@
 use anyhow::{Result, ensure};
 use desk_platform::error::{check_line, check_text, conflict, invalid, not_found};
 use desk_platform::http::{Api, Context, Done, Empty, Id, List, PAGE, read_cursor, write_cursor};
-use desk_platform::maintenance::check_no_older_instance;
 use desk_platform::redaction::text::mask_cards;
 use desk_platform::roles::Scope;
 use desk_platform::store::{Db, args};
@@ -187,7 +186,6 @@ async fn comment(cx: Context, Id { id }: Id, CommentInput { text }: CommentInput
         sheet.comments.len() < COMMENTS_MAX,
         conflict("LIMIT", format!("it has {COMMENTS_MAX} comments"), "add a note to the contact")
     );
-    check_no_older_instance(&cx, &mut db, "a comment").await?;
     let author = &cx.principal.id;
     sheet.comments.push(Comment {
         author: author.clone(),

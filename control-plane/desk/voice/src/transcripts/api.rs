@@ -33,7 +33,7 @@ pub(crate) fn routes(api: &mut Api) {
     api.route(
         "POST /v1/calls/{id}/transcript",
         Scope::Conversations,
-        "Begin the transcript of a call. That of a call with an agent begins by itself, unless a node of 0.3.0 has dialled it",
+        "Begin the transcript of a call. That of a call with an agent begins by itself",
         begin,
     );
     api.route(

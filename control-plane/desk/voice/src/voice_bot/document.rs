@@ -59,13 +59,7 @@ impl Setup {
         replies.iter().filter_map(say).collect()
     }
 
-    fn gather(
-        &self,
-        hook: &Webhook,
-        mut replies: Vec<Reply>,
-        expects: &Expects,
-        action: &str,
-    ) -> String {
+    fn gather(&self, mut replies: Vec<Reply>, expects: &Expects, action: &str) -> String {
         match (expects, replies.last_mut()) {
             (Expects::Nothing, _) => replies.push(self.reply(&self.settings.spoken_anything_else)),
             (Expects::Code, Some(question)) => {
@@ -84,8 +78,8 @@ impl Setup {
         let takes_many_keys = choices > KEYS_MAX
             || (choices == 0 && matches!(expects, Expects::Code | Expects::Answer));
         let keys = if takes_many_keys { "finishOnKey=\"#\"" } else { "numDigits=\"1\"" };
-        // A short "yes" must interrupt a question with choices. A node of 0.3.0 refuses the attribute.
-        let barge_in = match (choices == 0 || has_article) && hook.is_from_current_node {
+        // A short "yes" must interrupt a question with choices.
+        let barge_in = match choices == 0 || has_article {
             true => format!(" minBargeInMs=\"{BARGE_IN_MS}\""),
             false => String::new(),
         };
@@ -116,11 +110,11 @@ pub(super) fn write(
     let verbs = match next {
         Next::Listen(expects) => {
             let action = url(Query { turn: last.turn.saturating_add(1), misses: 0, ..same })?;
-            setup.gather(hook, replies, &expects, &action)
+            setup.gather(replies, &expects, &action)
         }
         Next::ListenAgain(expects) => {
             let action = url(Query { misses: last.misses.saturating_add(1), ..same })?;
-            setup.gather(hook, replies, &expects, &action)
+            setup.gather(replies, &expects, &action)
         }
         Next::Poll => {
             let polls = last.polls.unwrap_or(0);

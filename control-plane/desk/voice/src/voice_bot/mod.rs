@@ -17,7 +17,7 @@ use desk_automation::bot_settings::BotSettings;
 use desk_automation::dialogue::{Dialogue, Ending, Expects, Reply};
 use desk_platform::error::{Refusal, check_name, invalid, read_language};
 use desk_platform::http::raw_routes;
-use desk_platform::mesh::hooks::{Form, is_from_current_node, is_test_call, read_form};
+use desk_platform::mesh::hooks::{Form, is_test_call, read_form};
 use desk_platform::packs::Packs;
 use desk_platform::settings::{Section as _, Settings};
 use desk_platform::words::excerpt;
@@ -69,7 +69,6 @@ struct Webhook {
     form: Form,
     /// The same in every repetition of the request.
     key: String,
-    is_from_current_node: bool,
 }
 
 /// What follows the replies of a document.
@@ -135,7 +134,6 @@ impl Webhook {
 
 async fn read_webhook(desk: &Desk, request: Request) -> Result<Webhook> {
     let query = serde_urlencoded::from_str(request.uri().query().unwrap_or_default());
-    let is_from_current_node = is_from_current_node(request.headers());
     let key = request
         .headers()
         .get("idempotency-key")
@@ -148,7 +146,7 @@ async fn read_webhook(desk: &Desk, request: Request) -> Result<Webhook> {
     let call = CallId::from(call.ok_or_else(|| invalid("CallSid", "is missing"))?);
     let session = query.session.unwrap_or_else(now);
     let key = key.unwrap_or_else(|| session.to_string());
-    Ok(Webhook { call, query, session, form, key, is_from_current_node })
+    Ok(Webhook { call, query, session, form, key })
 }
 
 async fn answer(desk: &Arc<Desk>, request: Request) -> Result<Response> {

@@ -65,16 +65,6 @@ pub struct Token {
 }
 
 impl OAuth {
-    /// Returns a key that is set, and that 0.3.0 cannot read.
-    pub fn new_key(&self) -> Option<&'static str> {
-        let keys = [
-            ("grant", self.grant.is_some()),
-            ("subject", self.subject.is_some()),
-            ("header", self.header.is_some()),
-        ];
-        keys.into_iter().find_map(|(key, is_set)| is_set.then_some(key))
-    }
-
     /// Checks the keys, and that the secret fits the grant. Errors name the keys below `table`.
     pub fn check(&self, table: &str, secret: &str) -> Result<()> {
         check_url(&format!("{table}.token_url"), &self.token_url)?;

@@ -3,7 +3,6 @@
 use anyhow::{Result, ensure};
 use desk_platform::error::{check_line, check_text, forbidden, invalid};
 use desk_platform::http::{Context, Done, Id};
-use desk_platform::maintenance::check_no_older_instance;
 use desk_platform::redaction::text::mask_cards;
 use desk_platform::store::Db;
 use desk_platform::words::excerpt;
@@ -81,7 +80,6 @@ pub(super) async fn forward(
     ensure!(!cx.principal.is_outsourced(), forbidden("an outsourced agent can only answer"));
     let mut content = compose(&cx, &id, &input).await?;
     let mut db = cx.store.write().await?;
-    check_no_older_instance(&cx, &mut db, "a forward").await?;
     let mut original = lock_readable(&cx, &mut db, &id).await?;
     ensure!(
         !original.contact.is_minor,

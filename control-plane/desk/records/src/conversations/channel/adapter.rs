@@ -83,7 +83,7 @@ impl Sender {
         Self { address: address.to_owned(), is_verified: true, ..Self::default() }
     }
 
-    /// Returns what links senders to one contact. For e-mail, only 0.3.0 goes by it.
+    /// Returns what links senders to one contact. Received e-mail goes by the holder of its address instead.
     pub fn identity(&self, channel: &str) -> String {
         match &self.member {
             Some(member) => format!("member:{member}"),
@@ -268,11 +268,6 @@ pub trait Adapter: Any + Send + Sync {
 
     /// Checks the settings and the secret when they are saved.
     fn validate(&self, secret: &str) -> Result<()>;
-
-    /// Returns a key of the document that 0.3.0 does not know.
-    fn new_key(&self) -> Option<&'static str> {
-        None
-    }
 
     /// Returns what makes the ids of received messages unique, if they repeat after a change of the account.
     fn id_prefix<'a>(&self, _secret: &'a str) -> &'a str {

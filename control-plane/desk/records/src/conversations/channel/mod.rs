@@ -13,7 +13,6 @@ use desk_platform::config::{parse_table, parse_toml};
 use desk_platform::documents::{Document, DocumentKind, Draft};
 use desk_platform::error::{Refusal, check_name, check_range, check_url, invalid};
 use desk_platform::language::Text;
-use desk_platform::maintenance::check_no_older_instance;
 use desk_platform::store::Db;
 use desk_platform::{App, Desk};
 use schemars::JsonSchema;
@@ -204,13 +203,10 @@ impl Channel {
     }
 }
 
-async fn check(desk: &Desk, db: &mut Db, draft: &Draft) -> Result<()> {
+async fn check(desk: &Desk, _: &mut Db, draft: &Draft) -> Result<()> {
     let Draft { name, text, secret, kept_from } = draft;
     let channel = Channel::parse(&desk.app, name, text, String::new())?;
     check_name("queue", &channel.queue)?;
-    if let Some(key) = channel.policy.keys().next().or(channel.adapter.new_key()) {
-        check_no_older_instance(desk, db, &format!("the key {key}")).await?;
-    }
     if let Some(minutes) = channel.policy.reply_minutes {
         check_range("reply_minutes", minutes, 1..=REPLY_MINUTES_MAX)?;
     }

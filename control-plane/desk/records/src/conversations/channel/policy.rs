@@ -66,17 +66,6 @@ impl Policy {
         self.keep_owner == Some(true)
     }
 
-    /// Returns the keys that the channel sets.
-    pub(super) fn keys(&self) -> impl Iterator<Item = &'static str> {
-        let keys = [
-            self.assignment.map(|_| "assignment"),
-            self.keep_owner.map(|_| "keep_owner"),
-            self.reply_minutes.map(|_| "reply_minutes"),
-            self.survey.map(|_| "survey"),
-        ];
-        keys.into_iter().flatten()
-    }
-
     pub fn has_survey(&self) -> bool {
         self.survey == Some(true)
     }

@@ -136,7 +136,7 @@ async fn create_contact(
         ..Profile::default()
     };
     let id = Contact::create_one(desk, db, &profile, is_minor, now()).await?;
-    // By this 0.3.0 finds the contact. It must not find a known one, whose data it would give to forged mail.
+    // An erasure then covers this sender, even if the contact has another address by then.
     let identity = desk.keys.hash("address", &incoming.sender.identity(&channel.name));
     remember_address(db, &identity, &id).await?;
     Contact::lock(db, &id).await?.context("the new contact is missing")
@@ -198,7 +198,7 @@ struct Thread<'a> {
 }
 
 impl Thread<'_> {
-    /// 0.3.0 writes `true` or `false` before the root, for verified and for other mail.
+    /// 0.3.0 has written `true` or `false` before the root, for verified and for other mail.
     fn hash(&self, prefix: &str) -> String {
         thread_hash(self.desk, &self.channel.name, self.address, &format!("{prefix} {}", self.root))
     }
