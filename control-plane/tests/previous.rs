@@ -19,10 +19,9 @@ use cluster::{Cluster, Program, eventually};
 use control_core::level::LEVELS;
 use proto::control::cluster_client::ClusterClient;
 use proto::control::numbers_client::NumbersClient;
-use proto::control::routing_client::RoutingClient;
 use proto::control::{
-    GetNumberRequest, ImportNumbersRequest, ListMembersRequest, MemberRole, PutTrunkRequest,
-    ReadConsistency, TransferLeaderRequest, Trunk, WriteOptions,
+    GetNumberRequest, ImportNumbersRequest, ListMembersRequest, MemberRole, ReadConsistency,
+    TransferLeaderRequest, WriteOptions,
 };
 
 fn previous() -> Program {
@@ -116,28 +115,6 @@ async fn learns(cluster: &Cluster, id: u64) {
     .await;
 }
 
-/// Whether node 1 takes a trunk with a field of level 7, or refuses it for that.
-async fn takes_level_7(cluster: &Cluster) -> bool {
-    let trunk = Trunk {
-        trunk_id: "carrier".into(),
-        host: "192.0.2.1".into(),
-        pop_ids: vec!["fra1".into()],
-        accepted_pop_ids: vec!["*".into()],
-        ..<_>::default()
-    };
-    let options = Some(WriteOptions { request_id: "level-7".into(), ..<_>::default() });
-    let request = PutTrunkRequest { options, trunk: Some(trunk) };
-    let node = cluster.alive().find(|node| node.id == 1).unwrap();
-    eventually("the trunk is taken or refused", async || {
-        let mut routing = RoutingClient::new(cluster.channel(node, "anna"));
-        match routing.put_trunk(request.clone()).await {
-            Ok(_) => Some(true),
-            Err(status) => status.message().contains("needs feature level 7").then_some(false),
-        }
-    })
-    .await
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_upgraded_node_by_node() {
     let old = previous();
@@ -154,7 +131,6 @@ async fn a_cluster_is_upgraded_node_by_node() {
     cluster.run_as(1, &new);
     cluster.spawn(1);
     works(&cluster, &mut written).await;
-    assert_eq!(takes_level_7(&cluster).await, before >= 7, "an old leader would drop the field");
     // A snapshot of the old version for a new node, and the other way round.
     cluster.join_as(4, "eu", &new);
     learns(&cluster, 4).await;
@@ -175,7 +151,6 @@ async fn a_cluster_is_upgraded_node_by_node() {
         works(&cluster, &mut written).await;
     }
     level(&cluster, LEVELS.1).await;
-    assert!(takes_level_7(&cluster).await);
 
     if before == LEVELS.1 {
         return cluster.kill_all();

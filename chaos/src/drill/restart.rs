@@ -3,22 +3,19 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
-use serde_json::Value;
+use anyhow::{Context, Result, ensure};
 
 use super::timeline::Timeline;
 use crate::lab::process::Signal;
-use crate::lab::{Mesh, Node, admin};
+use crate::lab::{Mesh, Node};
 use crate::peers::eventually;
 use crate::screen::Screen;
 
-/// How long a POP may take to hand its calls over.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a restart waits for another POP to keep up.
+const CAPACITY_TIMEOUT: Duration = Duration::from_secs(120);
 const BACK_TIMEOUT: Duration = Duration::from_secs(30);
 /// `TimeoutStopSec` of the POP's unit.
 const GRACE: Duration = Duration::from_secs(20);
-/// POPs of this release hang up on SIGTERM, so they are drained first.
-const HANGS_UP: &str = "0.1.0";
 
 /// Restarts these nodes.
 pub(super) async fn all(
@@ -43,19 +40,10 @@ pub(super) async fn upgrade(
     screen: &mut Screen,
 ) -> Result<()> {
     for node in nodes {
-        let name = node.to_string();
         let before = version(mesh, node).await?;
-        let needs_drain = matches!(node, Node::Pop(_)) && before == HANGS_UP;
-        if needs_drain {
-            mesh.meshctl(&["pop", "drain", &name]).await.context("the drill cannot continue")?;
-            empty(mesh, node).await?;
-        }
         let recipe = mesh.recipe_mut(node)?;
         recipe.program = bin_dir.join(recipe.program.file_name().unwrap_or_default());
         again(mesh, node, notes).await?;
-        if needs_drain {
-            mesh.meshctl(&["pop", "uncordon", &name]).await.context("the drill cannot continue")?;
-        }
         let after = version(mesh, node).await?;
         ensure!(after != before, "{node} runs {after} as before: give --from another release");
         let words = format!("{node} went from {before} to {after}");
@@ -98,7 +86,7 @@ async fn again(mesh: &mut Mesh, node: &Node, notes: &Timeline) -> Result<()> {
 
 /// Waits while another POP cannot keep up: it would get more calls, and might be taken for lost.
 async fn wait_for_capacity(mesh: &Mesh, node: &Node, notes: &Timeline) -> Result<()> {
-    let deadline = Instant::now() + DRAIN_TIMEOUT;
+    let deadline = Instant::now() + CAPACITY_TIMEOUT;
     let mut is_reported = false;
     loop {
         // Without a quorum this is unknown, and this restart may be what brings it back.
@@ -108,7 +96,7 @@ async fn wait_for_capacity(mesh: &Mesh, node: &Node, notes: &Timeline) -> Result
             return Ok(());
         };
         let words = format!("{node} waits: {} cannot keep up", pop.pop_id);
-        ensure!(Instant::now() < deadline, "{words}, for {DRAIN_TIMEOUT:?} now");
+        ensure!(Instant::now() < deadline, "{words}, for {CAPACITY_TIMEOUT:?} now");
         if !std::mem::replace(&mut is_reported, true) {
             notes.add("drill", words);
         }
@@ -127,21 +115,4 @@ async fn version(mesh: &Mesh, node: &Node) -> Result<String> {
 async fn registration(mesh: &Mesh, id: &str) -> Result<proto::control::Pop> {
     let mut pops = mesh.client().pops().await?.pops.into_iter().filter_map(|entry| entry.pop);
     pops.find(|pop| pop.pop_id == id).with_context(|| format!("{id} is not registered"))
-}
-
-/// Waits until a POP has no call.
-async fn empty(mesh: &Mesh, node: &Node) -> Result<()> {
-    let deadline = Instant::now() + DRAIN_TIMEOUT;
-    loop {
-        let text = admin::get(mesh.admin(node)?, "/status").await?;
-        let status: Value = serde_json::from_str(&text).context("/status is not valid JSON")?;
-        let calls = status.get("calls").and_then(Value::as_array).map_or(0, Vec::len);
-        if calls == 0 {
-            return Ok(());
-        }
-        if Instant::now() >= deadline {
-            bail!("{node} still holds {calls} calls {DRAIN_TIMEOUT:?} after it was drained");
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
 }

@@ -109,8 +109,6 @@ impl<'a> Plan<'a> {
             Some(_) => front.listen,
             None => front.target,
         };
-        // Programs from elsewhere may be of 0.2.0 or older, which refuse the key.
-        let has_locations = super::bin_dir().is_ok_and(|own| own == self.topology.bin_dir);
         let pop = |(site, fronts): (&Site, &[UpstreamProxy])| {
             let node = Node::pop(&site.id);
             let tls = self.issue(authority, &node, &site.region, site.sip.ip())?;
@@ -151,7 +149,7 @@ impl<'a> Plan<'a> {
                 shared_media: self.topology.shared_media,
                 media_threads: self.topology.media_threads,
                 heir: self.heirs(|(pop, _)| *pop == site.id).next().map(|(_, heir)| heir.as_str()),
-                location: config::Location::of(&site.id).filter(|_| has_locations),
+                location: config::Location::of(&site.id),
                 inherit: self.inherit(&site.id),
                 bgp: self.topology.bgp.as_ref().filter(|bgp| bgp.pop == site.id),
             }

@@ -18,7 +18,7 @@ use crate::{config, object};
 /// have audit rows. That level also adds apps, their tokens and nodes, domains of recordings, and the grants
 /// of tenants. Level 9 adds caps and their shares, and the destinations that are closed to a tenant.
 /// At that level POPs are also found sick, and phones register. Level 10 adds the commands for objects,
-/// centres, screening, the trunk options of [`has_level_10_options`], wideband apps and menus with queues. At that level
+/// centres, screening, the trunk options of `has_level_10_options`, wideband apps and menus with queues. At that level
 /// a revocation also ends app tokens, which may expire, and there are API tokens, users and groups.
 /// Level 11 adds `failover.reinvite` and the results of failover tests, the `web_url` and `site` of POPs, the automatic
 /// promotion of learners, and revoked login tokens. At that level a centre cannot name another tenant's trunk,
@@ -89,8 +89,8 @@ fn has_phone_options(trunk: &proto::control::Trunk) -> bool {
     })
 }
 
-/// Returns whether a trunk has options that version 0.2.0 does not know.
-pub fn has_level_10_options(trunk: &proto::control::Trunk) -> bool {
+/// Returns whether a trunk has options of level 10.
+fn has_level_10_options(trunk: &proto::control::Trunk) -> bool {
     trunk.profile.as_ref().is_some_and(|profile| {
         profile.routing.is_some()
             || proto::profile::identity::signs(trunk)
@@ -103,14 +103,14 @@ pub fn has_level_10_options(trunk: &proto::control::Trunk) -> bool {
 }
 
 /// Returns the level of a trunk's newest option, if that is 10 or higher.
-pub fn newest_options_level(trunk: &proto::control::Trunk) -> Option<u32> {
+fn newest_options_level(trunk: &proto::control::Trunk) -> Option<u32> {
     match trunk.profile.as_ref()?.failover.as_ref().and_then(|failover| failover.reinvite) {
         Some(_) => Some(11),
         None => has_level_10_options(trunk).then_some(10),
     }
 }
 
-/// Returns whether an app has fields that version 0.2.0 does not know.
+/// Returns whether an app has fields of level 10.
 fn has_level_10_fields(app: &App) -> bool {
     let uses_centre = |step: &MenuStep| {
         let MenuStep { queue, wait, calendar, redirect, after, callback, record, .. } = step;

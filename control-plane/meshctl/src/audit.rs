@@ -153,24 +153,7 @@ async fn page(
 
 /// Returns the newest `page_size` rows that pass the filters, or fails if the node ignores them.
 pub(crate) async fn newest(mesh: &Mesh, request: ListAuditRequest) -> Result<ListAuditResponse> {
-    let size = request.page_size;
-    // It takes two rows to see their order.
-    let page_size = if size == 1 { 2 } else { size };
-    let request = ListAuditRequest { newest_first: true, after: 0, page_size, ..request };
-    let mut answer = fetch(mesh, request.clone()).await?;
-    check_search(&answer.rows, &request)?;
-    answer.rows.truncate(if size == 1 { 1 } else { usize::MAX });
-    Ok(answer)
-}
-
-/// Detects a node that does not know searches: it returns all rows, oldest first.
-fn check_search(rows: &[AuditRow], request: &ListAuditRequest) -> Result<()> {
-    ensure!(
-        rows.is_sorted_by(|a, b| a.sequence > b.sequence)
-            && rows.iter().all(|row| audit::is_selected(row, request)),
-        "the control node is too old to search the audit log: upgrade it, or use `meshctl audit export`"
-    );
-    Ok(())
+    fetch(mesh, ListAuditRequest { newest_first: true, after: 0, ..request }).await
 }
 
 async fn find(search: Search, limit: u64, read: Read, mesh: &Mesh) -> Result<Vec<Row>> {
@@ -328,17 +311,6 @@ mod tests {
         let path = dir.join("audit.ndjson");
         std::fs::write(&path, lines.concat()).unwrap();
         path
-    }
-
-    #[test]
-    fn a_node_that_ignores_a_search_is_detected() {
-        let search =
-            |resource: &str| ListAuditRequest { resource: resource.into(), ..<_>::default() };
-        let mut rows = rows();
-        assert!(check_search(&rows[..2], &search("")).is_err(), "oldest first");
-        assert!(check_search(&rows[..1], &search("t2")).is_err(), "not filtered");
-        rows.reverse();
-        check_search(&rows, &search("trunks/")).unwrap();
     }
 
     #[test]

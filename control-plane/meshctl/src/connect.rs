@@ -309,8 +309,7 @@ pub(crate) fn options(write: &Write) -> Option<WriteOptions> {
     Some(options_of(write, request_id))
 }
 
-/// A dry run has no request id. A node that predates dry runs rejects that, whereas with an id it would
-/// perform the write.
+/// A dry run has no request id.
 pub(crate) fn options_of(write: &Write, request_id: String) -> WriteOptions {
     let request_id = if write.dry_run { String::new() } else { request_id };
     WriteOptions { request_id, validate_only: write.dry_run }

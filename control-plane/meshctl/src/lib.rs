@@ -76,6 +76,7 @@ mod up;
 mod upgrade;
 mod user_tokens;
 mod values;
+mod versions;
 mod views;
 mod voters;
 #[cfg(test)]

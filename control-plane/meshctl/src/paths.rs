@@ -118,11 +118,10 @@ pub(crate) struct Peer {
     copy: Option<String>,
     why: Option<String>,
     since_seconds: Option<f64>,
-    /// For the primary path only; older POPs do not report it.
+    /// For the primary path only.
     primary_why: Option<String>,
     primary_since_seconds: Option<f64>,
     paths: Vec<PathMetrics>,
-    /// Older POPs do not report it.
     pub(crate) calls: Option<u64>,
 }
 

@@ -47,8 +47,6 @@ struct Device {
 #[derive(Default, Deserialize)]
 struct Page {
     phones: Vec<Device>,
-    /// POPs of 0.2.0 send none.
-    #[serde(default)]
     failed_logins: BTreeMap<String, FailedLogin>,
     next_page_token: Option<String>,
 }

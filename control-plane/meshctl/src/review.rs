@@ -15,7 +15,7 @@ pub(crate) async fn warnings(subject: Subject, mesh: &Mesh) -> Result<Vec<Warnin
     let ask = async |channel, request| RoutingClient::new(channel).review(request).await;
     match mesh.call(ReviewRequest { subject: Some(subject) }, ask).await {
         Ok(answer) => Ok(answer.warnings),
-        // With an older node, or without read permission, the write proceeds without warnings.
+        // Without read permission, the write proceeds without warnings.
         Err(error) if error.is::<Refusal>() => Ok(Vec::new()),
         Err(error) => Err(error),
     }

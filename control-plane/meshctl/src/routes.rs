@@ -5,9 +5,8 @@ use std::process::ExitCode;
 use anyhow::Result;
 use proto::control::review_request::Subject;
 use proto::control::routing_client::RoutingClient;
-use proto::control::{DeleteRouteRequest, ListPricesRequest, ListRequest, PutRouteRequest};
+use proto::control::{DeleteRouteRequest, ListRequest, PutRouteRequest};
 use serde_json::json;
-use tonic::{Code, Status};
 
 use crate::cli::{Pages, PutRoute, Read, Routes, Write};
 use crate::connect::{LIST_BYTES_MAX, Mesh, options};
@@ -107,18 +106,7 @@ async fn store_one(
     doc.normalize_prefix();
     let warnings = review::warnings(Subject::Route(doc.clone().into()), mesh).await?;
     let request = PutRouteRequest { options: options(&put.write), route: Some(doc.clone().into()) };
-    let ask = async |channel, request| {
-        let mut client = RoutingClient::new(channel);
-        // A node that knows no prices would store the route without its policy.
-        if doc.policy.is_some()
-            && let Err(status) = client.list_prices(ListPricesRequest::default()).await
-            && status.code() == Code::Unimplemented
-        {
-            let why = "route policies need feature level 7: upgrade all control nodes first";
-            return Err(Status::unimplemented(why));
-        }
-        client.put_route(request).await
-    };
+    let ask = async |channel, request| RoutingClient::new(channel).put_route(request).await;
     let answer = mesh.call(request, ask).await?;
     let revision = answer.header.unwrap_or_default().revision;
     let prefix = match doc.prefix.as_str() {

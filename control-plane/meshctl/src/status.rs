@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use proto::control::admin_client::AdminClient;
-use proto::control::cluster_client::ClusterClient;
-use proto::control::{ListMembersRequest, MemberRole, StatusRequest, StatusResponse};
+use proto::control::{StatusRequest, StatusResponse};
 use serde::Serialize;
 use tonic::{Request, Status};
 
@@ -90,10 +89,7 @@ pub(crate) async fn survey_within(mesh: &Mesh, timeout: Duration) -> Result<Docu
     if let Some((address, _)) = found.iter().find(|(_, answer)| answer.is_ok()) {
         mesh.note_response(address);
     }
-    let listed = best(&found).into_iter().flat_map(|answer| &answer.members);
-    let mut learners = learners(mesh, &found, timeout).await.unwrap_or_default();
-    learners.extend(listed.filter(|member| member.learner).map(|member| member.node_id));
-    Ok(document(&found, &learners))
+    Ok(document(&found))
 }
 
 /// Prints the nodes; success if one leads and a majority of the voters answered.
@@ -133,18 +129,6 @@ async fn fetch_status(channel: Channel, timeout: Duration) -> Result<StatusRespo
     }
 }
 
-/// Asks the leader for the non-voting members, which the status of 0.3.0 and older does not name.
-async fn learners(mesh: &Mesh, found: &[NodeResponse], timeout: Duration) -> Option<Vec<u64>> {
-    let leads = |one: &&NodeResponse| one.1.as_ref().is_ok_and(|answer| answer.role == "leader");
-    let (address, _) = found.iter().find(leads)?;
-    let leader = mesh.at(std::slice::from_ref(address)).ok()?;
-    let mut client = ClusterClient::new(leader.nodes().next()?.1);
-    let answer = tokio::time::timeout(timeout, client.list_members(ListMembersRequest::default()));
-    let members = answer.await.ok()?.ok()?.into_inner().members;
-    let learners = members.iter().filter(|member| member.role() == MemberRole::Learner);
-    Some(learners.map(|member| member.node_id).collect())
-}
-
 /// Returns the leader's response, or else that of the most up-to-date node.
 fn best(found: &[NodeResponse]) -> Option<&StatusResponse> {
     let answers = found.iter().filter_map(|(_, answer)| answer.as_ref().ok());
@@ -161,7 +145,7 @@ fn of_member<'a>(found: &'a [NodeResponse], member: &MemberDoc) -> Option<&'a No
     answered.or_else(|| found.iter().find(|(address, _)| *address == member.address))
 }
 
-fn document(found: &[NodeResponse], learners: &[u64]) -> Document {
+fn document(found: &[NodeResponse]) -> Document {
     let best = best(found);
     let leader = best.filter(|answer| answer.role == "leader");
     let members: Vec<MemberDoc> = best.map(members).unwrap_or_default();
@@ -172,7 +156,8 @@ fn document(found: &[NodeResponse], learners: &[u64]) -> Document {
         members.iter().map(|member| member_node(found, member)).collect()
     };
     for node in &mut nodes {
-        node.is_learner = node.node_id.is_some_and(|id| learners.contains(&id));
+        let mut listed = best.into_iter().flat_map(|answer| &answer.members);
+        node.is_learner = listed.any(|it| it.learner && Some(it.node_id) == node.node_id);
         if node.is_learner && node.role.is_some() {
             node.role = Some("learner".into());
         }
@@ -286,7 +271,7 @@ mod tests {
         let gone = || Err(Status::unavailable("gone"));
         let healthy = |answers: Vec<Result<StatusResponse, Status>>| {
             let found: Vec<_> = answers.into_iter().map(|a| (String::from("x"), a)).collect();
-            document(&found, &[]).healthy
+            document(&found).healthy
         };
         assert!(healthy(vec![answer(1, "leader"), answer(2, "follower"), gone()]));
         assert!(!healthy(vec![answer(3, "follower"), answer(2, "follower"), gone()]));
@@ -297,12 +282,16 @@ mod tests {
 
     #[test]
     fn learners_neither_make_nor_break_the_majority() {
-        let leader = || (String::from("a"), answer(1, "leader"));
-        assert!(document(&[leader()], &[2, 3]).healthy);
-        let shown = document(&[leader(), ("c".into(), answer(3, "follower"))], &[2, 3]).nodes;
+        let leader = |learners: &[u64]| {
+            let mut status = answer(1, "leader").unwrap();
+            status.members.iter_mut().for_each(|it| it.learner = learners.contains(&it.node_id));
+            (String::from("a"), Ok(status))
+        };
+        assert!(document(&[leader(&[2, 3])]).healthy);
+        let shown = document(&[leader(&[2, 3]), ("c".into(), answer(3, "follower"))]).nodes;
         let roles: Vec<_> = shown.iter().map(|node| node.role.as_deref()).collect();
         assert_eq!(roles, [Some("leader"), None, Some("learner")]);
-        assert!(!document(&[leader(), ("c".into(), answer(3, "follower"))], &[3]).healthy);
+        assert!(!document(&[leader(&[3]), ("c".into(), answer(3, "follower"))]).healthy);
     }
 
     #[test]

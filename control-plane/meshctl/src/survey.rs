@@ -72,12 +72,7 @@ pub(crate) async fn read<T: DeserializeOwned>(
     about: About,
     max_age_ms: u32,
 ) -> Result<T> {
-    // An older node drops a question that it does not know, then reports it as missing.
-    let plain = |error: anyhow::Error| match error.to_string().contains("question is missing") {
-        true => anyhow!("the control node is too old for this request: upgrade it"),
-        false => error,
-    };
-    let answer = query_shared(mesh, pop, about, max_age_ms).await.map_err(plain)?.answer;
+    let answer = query_shared(mesh, pop, about, max_age_ms).await?.answer;
     serde_json::from_str(&answer.unwrap_or_default().document)
         .with_context(|| format!("cannot parse the response from {pop}"))
 }

@@ -196,7 +196,6 @@ fn removed(old: &Tenant, new: &Tenant) -> Vec<String> {
 /// Writes the tenant, taking the settings that `put` omits from `base`.
 async fn store(put: Put, base: Tenant, mesh: &Mesh) -> Result<Option<Tenant>> {
     let grants = amend_grants(&put, mesh).await?;
-    let has_grants = grants.iter().any(|g| g.trunk_ids.len() + g.destinations.len() > 0);
     let tenant = Tenant {
         grants,
         tenant: put.tenant,
@@ -209,12 +208,7 @@ async fn store(put: Put, base: Tenant, mesh: &Mesh) -> Result<Option<Tenant>> {
     let options = options(&put.write);
     let request = PutTenantRequest { options, tenant: Some(tenant), expect: put.expected.expect() };
     let ask = async |channel, request| TenantsClient::new(channel).put(request).await;
-    let stored = mesh.call(request, ask).await?.tenant;
-    anyhow::ensure!(
-        !has_grants || stored.iter().any(|tenant| tenant.grants.is_some()),
-        "the tenant was stored without trunks and destinations: upgrade all control nodes"
-    );
-    Ok(stored)
+    Ok(mesh.call(request, ask).await?.tenant)
 }
 
 pub(crate) async fn get(tenant: String, read: Read, mesh: &Mesh) -> Result<Option<Tenant>> {

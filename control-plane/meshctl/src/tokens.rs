@@ -123,9 +123,6 @@ async fn create(request: CreateTokenRequest, mesh: &Mesh, printer: &Printer) -> 
     let CreateTokenResponse { token, mesh: name, ca_sha256, endpoints, .. } =
         mesh.call(request.clone(), ask).await?;
     let made = token.unwrap_or_default();
-    if request.replace && !made.replace {
-        bail!("this control node is too old for --replace: upgrade all of them first");
-    }
     if request.options.is_some_and(|options| options.validate_only) {
         let document = json!({ "kind": made.kind, "name": made.name, "region": made.region });
         let sentence = format!("a token for {}/{} ({})", made.kind, made.name, made.region);

@@ -64,13 +64,7 @@ pub(crate) async fn run(test: TestTrunk, mesh: &Mesh, printer: &Printer) -> Resu
                 printer.done(&document, &answer.words)?;
                 let mut works = document.get("works") == Some(&Value::Bool(true));
                 if request.failover {
-                    let result = document.pointer("/failover/result").with_context(|| {
-                        format!(
-                            "the call was not moved: upgrade POP {} and all control nodes",
-                            request.pop_id
-                        )
-                    })?;
-                    works &= result == "proved";
+                    works &= document.pointer("/failover/result").is_some_and(|it| it == "proved");
                 }
                 return Ok(if works { ExitCode::SUCCESS } else { ExitCode::FAILURE });
             }

@@ -42,8 +42,6 @@ impl Centres for Api {
                 let node = Node { node: pop.pop_id, region: pop.region, ..Node::default() };
                 match reply {
                     Ok(reply) => nodes.push(Node { document: reply.document, ..node }),
-                    // Nodes of 0.2.0 refuse the question, and run no router.
-                    Err(failure) if failure.reason == "POP_REFUSED" => {}
                     Err(failure) => {
                         nodes.push(Node { error: failure.message.clone(), ..node });
                         last_failure = Some(failure);

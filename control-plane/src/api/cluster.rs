@@ -358,8 +358,7 @@ impl Cluster {
 const OUTCOME_UNKNOWN: &str = "OUTCOME_UNKNOWN";
 /// The request id of a dry run.
 const DRY_RUN_ID: &str = "rehearsal";
-const DRY_RUN_WITH_ID: &str = "options.request_id must be empty with options.validate_only: \
-                               an older node without dry runs would perform a write that has an id";
+const DRY_RUN_WITH_ID: &str = "options.request_id must be empty with options.validate_only";
 /// A node that was taken for the leader answers with this reason.
 pub(super) const NOT_LEADER: &str = "NOT_LEADER";
 

@@ -212,7 +212,7 @@ impl Api {
         {
             tracing::warn!(
                 id,
-                "older members cannot store auto_promote: promote this node by hand"
+                "this feature level cannot store auto_promote: promote this node by hand"
             );
             member.auto_promote = false;
         }

@@ -221,10 +221,7 @@ impl Api {
         telemetry::pop_question("asked");
         let answer = tokio::time::timeout(ANSWER, answer).await;
         let answer = answer.ok().and_then(Result::ok).ok_or_else(|| {
-            let message = format!(
-                "POP \"{pop_id}\" did not answer within 3 s: it is unreachable, or too old to \
-                 support queries"
-            );
+            let message = format!("POP \"{pop_id}\" did not answer within 3 s: it is unreachable");
             unavailable("POP_SILENT", message)
         })?;
         if !answer.refused.is_empty() {

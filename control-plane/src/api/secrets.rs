@@ -23,8 +23,7 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct SecretRecipient {
     /// The name in its certificate.
     name: String,
-    /// `None` for a node of 0.2.0 or older, which gets all that its certificate may.
-    runs_apps: Option<bool>,
+    runs_apps: bool,
     registered: Registrations,
     /// Placeholder for a password that callers must know.
     decoy: String,
@@ -89,40 +88,42 @@ impl SecretRecipient {
         }
         let decoy = format!("withheld-{:x}", u128::from_be_bytes(random()?));
         let name = caller.name.clone();
-        Ok(Some(Self { name, runs_apps: request.runs_apps, registered, decoy }))
+        Ok(Some(Self { name, runs_apps: request.runs_apps(), registered, decoy }))
     }
 
-    /// Takes out of a message what this node does not need. Fails if it needs what was taken out before.
+    /// Takes out of a message what this node does not need. Fails if the watch must start again.
     pub(super) fn filter(&self, item: &mut Item) -> Result<(), Failure> {
         match item {
-            Item::Snapshot(part) => {
-                part.resources.iter_mut().try_for_each(|one| self.withhold(one, false))
-            }
+            Item::Snapshot(part) => part.resources.iter_mut().for_each(|one| self.withhold(one)),
             Item::Event(event) => {
                 let is_backlog = Revision(event.revision) <= self.registered.revision;
-                event.changes.iter_mut().try_for_each(|change| match &mut change.kind {
-                    Some(change::Kind::Put(resource)) => self.withhold(resource, is_backlog),
-                    Some(change::Kind::Delete(key)) if !is_backlog => self.check_removal(key),
-                    _ => Ok(()),
-                })
+                for change in &mut event.changes {
+                    match &mut change.kind {
+                        Some(change::Kind::Put(resource)) => self.withhold(resource),
+                        Some(change::Kind::Delete(key)) if !is_backlog => {
+                            self.check_removal(key)?
+                        }
+                        _ => {}
+                    }
+                }
             }
-            Item::Progress(_) => Ok(()),
+            Item::Progress(_) => {}
         }
+        Ok(())
     }
 
     /// Ends a watch that gets the secrets of apps for a child that is removed.
     fn check_removal(&self, key: &ResourceKey) -> Result<(), Failure> {
         let Some(resource_key::Kind::PopId(id)) = &key.kind else { return Ok(()) };
-        if self.runs_apps == Some(false) || id.strip_suffix(CHILD_SUFFIX) != Some(&self.name) {
+        if !self.runs_apps || id.strip_suffix(CHILD_SUFFIX) != Some(&self.name) {
             return Ok(());
         }
         let message = format!("{id} was removed: start with a snapshot");
         Err(Failure::new(Code::OutOfRange, "REVISION_COMPACTED", message))
     }
 
-    fn withhold(&self, resource: &mut Resource, is_backlog: bool) -> Result<(), Failure> {
-        let gets_apps = self.registered.has_app_node() && self.runs_apps != Some(false);
-        let gets_trunks = !self.registered.as_app_node && self.runs_apps != Some(true);
+    fn withhold(&self, resource: &mut Resource) {
+        let gets_trunks = !self.registered.as_app_node && !self.runs_apps;
         match &mut resource.kind {
             Some(resource::Kind::Trunk(trunk)) if gets_trunks => {
                 secrets::withhold(trunk, &self.name, &self.decoy);
@@ -130,22 +131,12 @@ impl SecretRecipient {
             Some(resource::Kind::Trunk(trunk)) => secrets::withhold_all(trunk, &self.decoy),
             Some(resource::Kind::App(app)) => {
                 secrets::add_event_secrets(app);
-                if !gets_apps {
+                if !self.runs_apps {
                     secrets::withhold_from_pop(app);
                 }
             }
-            // An older node was taken for a POP until it registered, perhaps in an earlier watch.
-            Some(resource::Kind::AppNode(node))
-                if self.runs_apps.is_none()
-                    && (!gets_apps || is_backlog)
-                    && (node.pop_id == self.name || node.registrant() == self.name) =>
-            {
-                let message = format!("{} has registered: start with a snapshot", node.pop_id);
-                return Err(Failure::new(Code::OutOfRange, "REVISION_COMPACTED", message));
-            }
             _ => {}
         }
-        Ok(())
     }
 }
 
@@ -168,7 +159,7 @@ mod tests {
                 .filter(&mut Item::Event(Event { prev_revision: 1, revision: 2, changes }))
                 .is_ok()
         };
-        assert!(!goes_on(None, "fra1--apps") && !goes_on(Some(true), "fra1--apps"));
-        assert!(goes_on(Some(false), "fra1--apps") && goes_on(None, "iad1--apps"));
+        assert!(!goes_on(true, "fra1--apps"));
+        assert!(goes_on(false, "fra1--apps") && goes_on(true, "iad1--apps"));
     }
 }

@@ -57,7 +57,7 @@ impl ExportError {
 }
 
 /// Returns whether a row passes the filters of a request.
-pub fn is_selected(row: &AuditRow, request: &ListAuditRequest) -> bool {
+pub(crate) fn is_selected(row: &AuditRow, request: &ListAuditRequest) -> bool {
     row.principal.contains(&request.principal)
         && row.action.contains(&request.action)
         && row.resource.contains(&request.resource)

@@ -160,10 +160,6 @@ fn answer_with_routers(about: About) -> PopAnswer {
     PopAnswer { document: document.to_string(), ..PopAnswer::default() }
 }
 
-fn answer_as_version_0_2(_: About) -> PopAnswer {
-    PopAnswer { refused: "this node only runs programs: ask a POP".into(), ..PopAnswer::default() }
-}
-
 async fn app_node(
     cluster: &Cluster,
     name: &'static str,
@@ -196,7 +192,7 @@ async fn prints(cluster: &Cluster, who: &str, line: &str, words: &str) -> String
 #[tokio::test(flavor = "multi_thread")]
 async fn operators_see_all_tickets_and_a_tenants_service_only_its_own() {
     let cluster = with_tenants().await;
-    let _new = app_node(&cluster, "apps1", answer_with_routers).await;
+    let _node = app_node(&cluster, "apps1", answer_with_routers).await;
     let script = "tenants set acme --trunks acme-web
         roles bind service/portal tenant-service --tenant acme";
     play(&cluster, "anna", script);
@@ -207,13 +203,10 @@ async fn operators_see_all_tickets_and_a_tenants_service_only_its_own() {
     })
     .await;
 
-    let _old = app_node(&cluster, "apps2", answer_as_version_0_2).await;
-    prints(&cluster, "anna", "doctor centre/acme", "nodes: apps2").await;
     prints(&cluster, "anna", "tickets explain too-large", "not every application node").await;
 
     let both = "acme acme-1 support - waiting 7 - rival rival-1 support - waiting 7 -";
-    let all = prints(&cluster, "anna", "tickets", both).await;
-    assert!(!all.contains("only runs programs"), "{all}");
+    prints(&cluster, "anna", "tickets", both).await;
     prints(&cluster, "anna", "--output json tickets --queue sales", "[]").await;
     let why =
         "rival-1 of rival in queue support: waiting, waited 7 s, position 1 AGENT WHY u1 is away";

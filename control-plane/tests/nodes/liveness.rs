@@ -408,7 +408,8 @@ async fn a_pop_that_beats_and_answers_nothing_is_named_and_hides_no_other() {
     sin1.answer = Some(|_| {
         let document = r#"{"peers": [], "takeovers": [{"trunk": "telco", "legs": 1}],
             "calls": [{"call_id": "c0ffee", "role": "egress", "phase": "answered", "peer": "fra1",
-                       "age_seconds": 1, "guardians": []}]}"#;
+                       "age_seconds": 1, "cost": 1, "guardians": []}],
+            "takeover_room": {"calls": 9, "cost": 9}}"#;
         PopAnswer { document: document.into(), ..<_>::default() }
     });
     let _beating = [beats_of(&cluster, &silent), beats_of(&cluster, &sin1)];

@@ -35,3 +35,4 @@ mod secrets;
 mod security;
 mod team_gateway;
 mod three_nodes;
+mod versions;

@@ -1,10 +1,7 @@
 //! The options of trunks: set one by one, by several people, and beside clients that know none.
 
-use proto::control::pops_client::PopsClient;
 use proto::control::routing_client::RoutingClient;
-use proto::control::{
-    Pop, PutTrunkRequest, RegisterPopRequest, Trunk, UpdateTrunkRequest, WriteOptions,
-};
+use proto::control::{PutTrunkRequest, Trunk, UpdateTrunkRequest, WriteOptions};
 use serde_json::{Value, json};
 use tonic::Code;
 
@@ -130,26 +127,4 @@ async fn older_programs_lose_nothing(cluster: &Cluster) {
     let ask =
         async |channel, request| verdict(RoutingClient::new(channel).update_trunk(request).await);
     assert_eq!(cluster.write(stale, ask).await, Code::Aborted);
-
-    let pop = Pop {
-        pop_id: "sin1".into(),
-        region: "as".into(),
-        overlay_address: "127.0.0.1:4433".into(),
-        version: "0.1.0".into(),
-        ..Pop::default()
-    };
-    let ask = async |channel, request| PopsClient::new(channel).register(request).await;
-    cluster.write(RegisterPopRequest { options: options("pop"), pop: Some(pop) }, ask).await;
-    expect_output(
-        cluster,
-        "trunks set b pops+=sin1",
-        0,
-        "POP sin1 runs 0.1.0, which ignores its options",
-    );
-    expect_output(
-        cluster,
-        "trunks set b transport=tls",
-        1,
-        "POP sin1 would call this trunk without encryption",
-    );
 }

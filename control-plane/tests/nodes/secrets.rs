@@ -3,7 +3,6 @@
 use control_core::level::REVOKING_APP_TOKENS;
 use proto::control::pops_client::PopsClient;
 use proto::control::watch_client::WatchClient;
-use proto::control::watch_response::Kind as Item;
 use proto::control::{Pop, RegisterPopRequest, WatchRequest, WatchResponse, WriteOptions};
 use proto::identity::Kind;
 use tonic::transport::Channel;
@@ -50,17 +49,6 @@ async fn secrets(cluster: &Cluster, who: &str, runs_apps: Option<bool>) -> Vec<&
     [TRUNK, APP].concat().into_iter().filter(|secret| text.contains(secret)).collect()
 }
 
-async fn error_of(mut stream: Streaming<WatchResponse>) -> Code {
-    let failed = async {
-        loop {
-            if let Err(status) = stream.message().await {
-                return status.code();
-            }
-        }
-    };
-    tokio::time::timeout(std::time::Duration::from_secs(60), failed).await.unwrap()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn pops_get_only_the_secrets_of_trunks_and_application_nodes_only_those_of_apps() {
     let cluster = Cluster::start().await;
@@ -81,22 +69,14 @@ async fn pops_get_only_the_secrets_of_trunks_and_application_nodes_only_those_of
     for runs_apps in [None, Some(false)] {
         assert_eq!(secrets(&cluster, "fra1", runs_apps).await, TRUNK);
     }
-    for (runs_apps, expected) in [(None, APP), (Some(true), APP), (Some(false), &[])] {
+    for (runs_apps, expected) in [(Some(true), APP), (None, &[]), (Some(false), &[])] {
         assert_eq!(secrets(&cluster, "apps1", runs_apps).await, expected, "{runs_apps:?}");
     }
     let as_child = WatchRequest { runs_apps: Some(true), ..<_>::default() };
     assert_eq!(watch(&cluster, "fra1", as_child).await.unwrap_err().code(), Code::Unavailable);
 
-    // A child of 0.2.0 that watches before it registers starts again, also if it was disconnected.
-    let mut early = watch(&cluster, "fra1", WatchRequest::default()).await.unwrap();
-    let WatchResponse { kind, cluster_id, .. } = early.message().await.unwrap().unwrap();
-    let Some(Item::Snapshot(part)) = kind else { panic!("{kind:?}") };
     register(&cluster, "fra1", "fra1--apps", true).await;
-    assert_eq!(error_of(early).await, Code::OutOfRange);
-    let resume = WatchRequest { from_revision: part.revision, cluster_id, ..<_>::default() };
-    assert_eq!(error_of(watch(&cluster, "fra1", resume).await.unwrap()).await, Code::OutOfRange);
-
-    assert_eq!(secrets(&cluster, "fra1", None).await, [TRUNK, APP].concat());
+    assert_eq!(secrets(&cluster, "fra1", None).await, TRUNK);
     assert_eq!(secrets(&cluster, "fra1", Some(false)).await, TRUNK);
     assert_eq!(secrets(&cluster, "fra1", Some(true)).await, APP);
     cluster.stop().await;

@@ -167,7 +167,7 @@ pub(super) fn answer_operators(
                 Some(About::Centre(about)) => centres.answer(&about).await.map(Ok),
                 _ => Some(Err("this node only runs programs: ask a POP".to_owned())),
             };
-            // Busy routers give no answer, because a refusal would mark this node as one of 0.2.0.
+            // Busy routers give no answer, because 0.4.0 takes a refusal to mean that there are none.
             let Some(response) = response else { continue };
             let _ = answer.send(
                 response.unwrap_or_else(|refused| PopAnswer { refused, ..PopAnswer::default() }),

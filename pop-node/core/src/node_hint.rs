@@ -1,7 +1,7 @@
 //! Two bytes of a call's id name the application node that it was first offered to, so that the calls API
 //! knows whom to ask first. The other 112 bits stay random.
 //!
-//! It is only a hint: the call may have moved, two nodes may have the same bytes, and 0.2.0 sets none.
+//! It is only a hint: the call may have moved, and two nodes may have the same bytes.
 
 use proto::id::{CallId, PopId};
 use proto::overlay::PopTag;

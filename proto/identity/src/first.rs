@@ -120,7 +120,7 @@ pub fn phones(ip: IpAddr) -> String {
 pub const APPS: &str = "\n# Runs menus, apps and recorders. Install espeak-ng, and open UDP 4533 to other POPs.\n[apps]\n";
 
 /// Whether a control node that joins these members should get a vote without an operator's command.
-/// A mesh with three voters needs none, and one with older nodes cannot store the request.
+/// A mesh with three voters needs none, and one at a lower feature level cannot store the request.
 pub fn wants_vote(members: &[Member], feature_level: u32) -> bool {
     let voters = members.iter().filter(|member| !member.learner).count();
     voters < VOTERS_WANTED && feature_level >= AUTO_PROMOTE_LEVEL

@@ -52,7 +52,7 @@ pub struct JoinResult {
     pub pem: String,
     pub ca_pem: String,
     pub members: Vec<Member>,
-    /// Of the mesh; 0 if its nodes are too old to say.
+    /// Of the mesh.
     pub feature_level: u32,
 }
 

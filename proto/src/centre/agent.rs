@@ -55,7 +55,7 @@ pub struct Item {
     /// For the agent's screen.
     pub data: Value,
     pub accepted: bool,
-    /// Whether the phone is to answer without a click. Nodes of 0.3.0 do not say.
+    /// Whether the phone is to answer without a click.
     pub auto_answer: Option<bool>,
     #[serde(default)]
     pub skip_wrap_up: bool,

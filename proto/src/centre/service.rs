@@ -11,8 +11,7 @@ use super::{ItemState, MaybeKnown, TransferTarget};
 
 /// The longest `reason`, `code` or `result`.
 pub const TEXT_BYTES_MAX: usize = 64;
-/// The key of a call's `data` that makes the first agent's phone answer. It is no field of its own, because
-/// nodes of 0.3.0 refuse a `<Task>` with an unknown key.
+/// The key of a call's `data` that makes the first agent's phone answer.
 pub const AUTO_ANSWER: &str = "auto_answer";
 
 /// Results of tickets. `remove` can give any other.

@@ -70,7 +70,7 @@ pub struct QueueStatus {
     pub away: u32,
     /// Waiting tickets that no available agent, busy or not, could ever take.
     pub unservable: u32,
-    /// The channels that have tickets in this queue, or an available agent for it. Nodes of 0.3.0 send none.
+    /// The channels that have tickets in this queue, or an available agent for it.
     #[serde(default)]
     pub channels: BTreeMap<String, ChannelStatus>,
 }
@@ -138,7 +138,7 @@ pub struct QueueSettings {
     pub calendar: Option<String>,
     pub target_s: u32,
     pub wrap_s: u32,
-    /// The least levels of skills that each step needs. Without steps, any agent fits. A node of 0.3.0 leaves it out.
+    /// The least levels of skills that each step needs. Without steps, any agent fits.
     pub steps: Option<Vec<BTreeMap<String, u32>>>,
 }
 

@@ -155,7 +155,6 @@ fn check_password(trunk: &Trunk, options: &PhoneOptions) -> Result<(), Invalid> 
     Ok(())
 }
 
-/// A POP of 0.2.0 reads a browser trunk as one without host and sources, which neither calls nor is called.
 fn check_browser(trunk: &Trunk, options: &PhoneOptions) -> Result<(), Invalid> {
     let keys = &options.token_keys;
     if !(1..=TOKEN_KEYS_MAX).contains(&keys.len()) {

@@ -238,12 +238,6 @@ fn drop_default<T: Default + PartialEq>(part: &mut Option<T>) {
     part.take_if(|part| *part == T::default());
 }
 
-/// Whether any option of the profile differs from its default.
-pub fn has_options(trunk: &Trunk) -> bool {
-    let mut trunk = trunk.clone();
-    options().any(|setting| !setting.slot(&mut trunk).is_default())
-}
-
 /// What holds for all options: enums have known values, and no text could break a SIP header.
 pub(super) fn check(trunk: &Trunk) -> Result<(), Invalid> {
     let mut trunk = trunk.clone();

@@ -19,7 +19,7 @@ fn every_option_is_set_read_and_reset_by_its_key() {
         };
         let mut trunk = Trunk::default();
         set(&mut trunk, &format!("{}={value}", setting.key)).unwrap();
-        assert!(settings::has_options(&trunk));
+        assert!(!setting.slot(&mut trunk).is_default());
         assert_eq!(setting.slot(&mut trunk).text(), value);
         set(&mut trunk, &format!("{}=", setting.key)).unwrap();
         assert_eq!(trunk, Trunk::default(), "{}", setting.key);

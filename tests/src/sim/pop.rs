@@ -90,7 +90,7 @@ impl PopNode {
         let mut media = Media::new(media_config(&id, seed), Instant::ZERO);
         for other in (0..POPS.len()).filter(|other| *other != region) {
             let keys = RelayKeys::new(key_share(region, other), key_share(other, region));
-            media.handle_relay_keys(&pop_id(other), Some(keys));
+            media.handle_relay_keys(&pop_id(other), keys);
         }
         Self {
             region,

@@ -124,7 +124,7 @@ fn are_installed_upgraded_and_purged() {
     });
 }
 
-/// Installs a control node and a POP as the README of 0.1.0 said.
+/// Installs a control node and a POP of the last release as the README of 0.1.0 said.
 fn install_released(site: &Site, n: usize) -> Result<()> {
     let ip = format!("192.0.2.{n}");
     let etc = "/etc/voxmesh";
@@ -287,32 +287,40 @@ fn three_hosts_upgrade_from_the_newest_releases_packages_under_calls() {
 }
 
 #[test]
-fn three_hosts_come_from_the_release_under_calls() {
-    run_apart("packages::three_hosts_come_from_the_release_under_calls", async {
+fn three_hosts_switch_to_packages_with_all_nodes_stopped() {
+    run_apart("packages::three_hosts_switch_to_packages_with_all_nodes_stopped", async {
         let site = start_released().await?;
-        let agents = start_calls().await?;
         for n in 1..=3 {
             site.on(n, "apt-get install -y ./deb/*.deb | grep 'hides the unit'")?;
         }
         // An operator who overlooks that note is stopped at the first node.
         let printed = site.run("! meshctl upgrade --wait-at-most 60s")?;
-        ensure!(printed.contains("runs 0.1.0, not") && !printed.contains("[2/6]"), "{printed}");
+        ensure!(
+            printed.contains("that its unit starts") && !printed.contains("[2/6]"),
+            "{printed}"
+        );
         let page = include_str!("../../../docs/guides/install.md");
         let steps =
             page.split("```").find(|block| block.starts_with("sh\n") && block.contains("reenable"));
         let steps = steps.context("the page does not say how to change to packages")?;
-        (1..=3).try_for_each(|n| site.on(n, &steps[3..]).map(drop))?;
+        let guide = include_str!("../../../docs/guides/upgrade.md");
+        let (_, section) = guide.split_once("## Upgrade with all").context("no such section")?;
+        let mut script: Vec<_> =
+            section.split("```").filter_map(|block| block.strip_prefix("shell\n")).collect();
+        ensure!(script.len() == 3, "the guide should stop all nodes, and start them in two steps");
+        script.insert(1, &steps[3..]);
+        for step in script {
+            (1..=3).try_for_each(|n| site.on(n, step).map(drop))?;
+        }
 
-        let printed =
-            site.run("meshctl upgrade --wait-at-most 60s").with_context(|| site.journal())?;
-        ensure!(printed.contains("6 nodes upgraded"), "{printed}");
-        all_talk(&agents).await.context(printed)?;
+        site.retry_script("test $(meshctl pops | grep -c serving) = 3").await?;
+        site.retry_script("meshctl upgrade | grep '^nothing to do'").await?;
+        let agents = start_calls().await?;
         for n in 1..=3 {
             let programs =
                 site.on(n, &format!("for id in $({PIDS}); do readlink /proc/$id/exe; done"))?;
             assert_eq!(programs, "/usr/bin/pop-node\n/usr/bin/pop-node\n/usr/bin/control-plane\n");
         }
-        site.run("meshctl pops --output json | jq -e 'all(.cordoned | not)'; meshctl upgrade | grep '^nothing to do'")?;
         agents[0].hang_up_all();
         eventually("all calls end", TIMEOUT, async || Ok(agents[1].live().is_empty().then_some(())))
             .await

@@ -19,8 +19,8 @@
 //! **Resignation.** A POP's supervisor reports that it has reaped the process. A dead process uses no lease, so
 //! that needs no waiting and no majority.
 //!
-//! Releases up to 0.3.0 do not ask for early fencing, report no outages and call no lease over. They keep the
-//! heartbeat timeout, and count as votes against. Both rules end in the same log entry as that timeout does.
+//! A process that does not ask for early fencing keeps the heartbeat timeout, and counts as a vote against.
+//! Both rules end in the same log entry as that timeout does.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -28,7 +28,7 @@ struct Nodes {
     fenced: BTreeSet<&'static str>,
     /// Each POP says with its beats that it does not see these.
     unseen: BTreeMap<&'static str, Vec<String>>,
-    /// The outages that each POP reports, in ms. A POP without an entry runs release 0.3.0.
+    /// The outages that each POP reports, in ms. A POP without an entry does not ask for early fencing.
     outages: BTreeMap<&'static str, BTreeMap<String, u32>>,
     calls: u32,
     epoch: u64,
@@ -589,7 +589,7 @@ fn an_old_answer_does_not_end_a_lease() {
 }
 
 #[test]
-fn a_released_pop_keeps_the_heartbeat_timeout() {
+fn a_pop_that_does_not_ask_for_early_fencing_keeps_the_heartbeat_timeout() {
     let mut nodes = Nodes::new(&["fra1", "iad1", "sin1"]);
     nodes.steps(0, 30);
     nodes.silence(&[0, 1, 2], "fra1");

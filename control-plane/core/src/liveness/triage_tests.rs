@@ -131,9 +131,9 @@ fn most_of_the_others_and_two_at_least_may_ask_a_pop_that_allows_it() {
     for (pops, witnesses) in [(2, 1), (3, 1), (5, 2)] {
         assert_eq!(Mesh::new(pops).blame_first(witnesses).run(20_000), NONE);
     }
-    let mut older = Mesh::new(3);
-    older.says[0] = Checkup::default();
-    assert_eq!(older.blame_first(2).run(20_000), NONE);
+    let mut unwilling = Mesh::new(3);
+    unwilling.says[0] = Checkup::default();
+    assert_eq!(unwilling.blame_first(2).run(20_000), NONE);
 }
 
 #[test]

@@ -21,7 +21,7 @@ pub struct Collection {
     check: fn(&[u8]) -> Check,
 }
 
-/// The formats that older control nodes and POPs expect of a kind. The functions take a body or an id.
+/// The formats in which a kind is stored and watched since its release. The functions take a body or an id.
 #[derive(Clone, Copy)]
 pub struct Released {
     pub(crate) table: u8,
@@ -119,7 +119,7 @@ pub(crate) fn check_delete(delete: &DeleteObject) -> Result<&'static Collection,
     check_key(delete.key.as_ref().ok_or("key is missing")?)
 }
 
-/// Validates a put and returns its command: the released one where possible, which older replicas can apply.
+/// Validates a put and returns its command: the released one where possible, which needs a lower level.
 pub fn put_command(object: AnyObject) -> Result<(command::Kind, ParsedObject), String> {
     let (collection, parsed) = check_put(&object)?;
     let released = collection.released.filter(|_| object.etag.is_empty());

@@ -7,8 +7,7 @@ use super::{Answer, State, Step, Store, refuse};
 
 pub(crate) const POPS_MAX: usize = 10_000;
 
-/// Returns the POP as watchers see it. Older POPs do not know the kind of application nodes, and pass them
-/// over.
+/// Returns the POP as watchers see it.
 pub(super) fn watched(pop: Pop) -> resource::Kind {
     if pop.runs_apps { resource::Kind::AppNode(pop) } else { resource::Kind::Pop(pop) }
 }

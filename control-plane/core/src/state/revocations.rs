@@ -143,7 +143,7 @@ mod tests {
         assert_eq!(state.pop("fra1").unwrap().epoch, 2);
     }
 
-    /// Below level 10 a replica of 0.2.0 may apply the same log, and keeps the tokens.
+    /// An entry that was written below level 10 keeps the tokens.
     #[test]
     fn app_tokens_end_with_their_principal_from_level_10() {
         for (level, left) in [(9, 3), (10, 1)] {

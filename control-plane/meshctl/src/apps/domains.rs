@@ -1,4 +1,4 @@
-//! `meshctl domains`. The released commands keep their output, and their RPCs, which older nodes also have.
+//! `meshctl domains`. The released commands keep their output and their RPCs.
 
 use std::path::PathBuf;
 

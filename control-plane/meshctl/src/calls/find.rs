@@ -67,7 +67,6 @@ pub(crate) struct Leg {
     /// The app that the call reached, or that placed it.
     pub(crate) app: Option<String>,
     pub(crate) moved_from: Option<String>,
-    /// Older POPs report neither this nor the time.
     #[serde(skip_serializing)]
     pub(crate) moved_reason: Option<String>,
     #[serde(skip_serializing)]
@@ -225,8 +224,6 @@ pub(super) async fn run(find: Find, mesh: &Mesh, printer: &Printer) -> Result<()
     };
     narrow_to_time(&mut about, now);
     let SearchResult { mut calls, missing, unread_before } = search(mesh, about).await?;
-    // An older POP ignores the filter.
-    calls.retain(|legs| !find.screened || legs.iter().any(|leg| leg.screening.is_some()));
     if let Some(time) = &unread_before {
         note(&format!("call records from before {time} were not searched"));
     }

@@ -91,8 +91,8 @@ pub(crate) struct Half {
     moved_from: Option<String>,
     age_seconds: f64,
     mos: Option<f64>,
-    /// What it counts toward `max_cost`; older POPs do not report it.
-    cost: Option<u64>,
+    /// What it counts toward `max_cost`.
+    cost: u64,
     pub(crate) guardians: Vec<Guardian>,
     /// Why the call is still on a draining POP.
     obstacle: Option<String>,
@@ -113,8 +113,7 @@ impl Half {
 pub(crate) struct Guardian {
     pub(crate) pop: String,
     pub(crate) fresh: bool,
-    /// The age of the standby's checkpoint; older POPs do not report it.
-    #[serde(default)]
+    /// The age of the standby's checkpoint.
     capsule_age_seconds: Option<f64>,
     /// Whether the carrier accepts this POP; `None` if the trunk does not specify it.
     accepted: Option<bool>,
@@ -139,11 +138,10 @@ enum Impact {
 #[derive(Deserialize)]
 pub(crate) struct Calls {
     pub(crate) calls: Vec<Half>,
-    /// Present only when one call was requested; older POPs do not report it.
+    /// Present only when one call was requested.
     pub(crate) sound: Option<CallQuality>,
     next_page_token: Option<String>,
-    /// Older POPs do not report it, and take over without a limit.
-    pub(crate) takeover_room: Option<Room>,
+    pub(crate) takeover_room: Room,
 }
 
 /// The calls reported by the POPs that answered.
@@ -242,10 +240,9 @@ pub(crate) async fn fetch_calls(
         let about =
             CallsQuestion { call_id: call.to_owned(), page_size: PAGE, page_token: after.clone() };
         let reply: Calls = survey::read(mesh, pop, About::Calls(about), max_age_ms).await?;
-        // An older control node drops the page token, so all calls are returned again.
-        known.halves.extend(reply.calls.into_iter().filter(|half| half.call_id > after));
+        known.halves.extend(reply.calls);
         known.sounds.extend(reply.sound);
-        known.rooms.extend(reply.takeover_room.map(|room| (pop.to_owned(), room)));
+        known.rooms.insert(pop.to_owned(), reply.takeover_room);
         next = reply.next_page_token.filter(|token| *token > after);
     }
     known.halves.sort_by(|a, b| b.age_seconds.total_cmp(&a.age_seconds));
@@ -460,7 +457,7 @@ mod tests {
             moved_from: None,
             age_seconds: 1.0,
             mos: None,
-            cost: None,
+            cost: 1,
             obstacle: None,
             no_reinvite: None,
             program: None,

@@ -19,7 +19,7 @@ impl Room {
     /// Returns the room that is left after taking `half`, or `None` if it does not fit.
     fn after(self, half: &Half, has_other_half: bool) -> Option<Self> {
         let calls = u64::from(!has_other_half);
-        let cost = calls + half.cost.unwrap_or(1).saturating_sub(1);
+        let cost = calls + half.cost.saturating_sub(1);
         let legs = if half.role == "local" { 2 } else { 1 };
         Some(Self {
             calls: self.calls.checked_sub(calls)?,

@@ -31,7 +31,6 @@ use proto::control::{
     ApplyConfigRequest, ConfigChange, ConfigEntry, ListConfigRequest, PlanConfigRequest,
 };
 use serde::Serialize;
-use tonic::{Code, Status};
 
 use self::expect::Verdicts;
 use self::files::Files;
@@ -125,7 +124,7 @@ impl Report {
             request.encoded_len() <= PLAN_BYTES_MAX,
             "a set may have {limit} MiB: split this one"
         );
-        let ask = async |channel, request| client(channel).plan(request).await.map_err(explain_old);
+        let ask = async |channel, request| client(channel).plan(request).await;
         let response = mesh.with_long_attempts().call(request, ask).await;
         let response = response.map_err(|error| files.blame(error))?;
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
@@ -190,8 +189,7 @@ async fn carry_out(args: &Apply, files: &Files, report: &mut Report, mesh: &Mesh
             take_over: args.take_over,
             no_set: false,
         };
-        let ask =
-            async |channel, request| client(channel).apply(request).await.map_err(explain_old);
+        let ask = async |channel, request| client(channel).apply(request).await;
         match mesh.call(request, ask).await {
             Ok(response) => report.revision = response.header.unwrap_or_default().revision,
             Err(error) => return Err(explain_failure(files.blame(error), report, mesh).await),
@@ -284,7 +282,7 @@ async fn explain_failure(error: Error, report: &Report, mesh: &Mesh) -> Error {
 async fn list(mut request: ListConfigRequest, mesh: &Mesh) -> Result<(String, Vec<ConfigEntry>)> {
     let mut entries = Vec::new();
     loop {
-        let ask = async |channel, request| client(channel).list(request).await.map_err(explain_old);
+        let ask = async |channel, request| client(channel).list(request).await;
         let page = mesh.call(request.clone(), ask).await?;
         entries.extend(page.entries);
         if page.next_page_token.is_empty() {
@@ -296,14 +294,4 @@ async fn list(mut request: ListConfigRequest, mesh: &Mesh) -> Result<(String, Ve
 
 fn client(channel: Channel) -> ConfigClient<Channel> {
     ConfigClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX)
-}
-
-/// Words the answer of a node that lacks the service.
-fn explain_old(status: Status) -> Status {
-    if status.code() != Code::Unimplemented {
-        return status;
-    }
-    Status::unimplemented(
-        "this control node is too old for apply, diff and export: upgrade all control nodes first (see `meshctl status`)",
-    )
 }

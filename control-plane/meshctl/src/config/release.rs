@@ -23,7 +23,7 @@ pub(super) async fn run(keys: &[String], mesh: &Mesh, printer: &Printer) -> Resu
         }
     }
     let released: Vec<_> = changes.iter().map(|change| change.key.clone()).collect();
-    if let Some(first) = released.first() {
+    if !released.is_empty() {
         let request = ApplyConfigRequest {
             options: new_options(),
             changes,
@@ -32,11 +32,6 @@ pub(super) async fn run(keys: &[String], mesh: &Mesh, printer: &Printer) -> Resu
             ..ApplyConfigRequest::default()
         };
         mesh.call(request, async |channel, request| client(channel).apply(request).await).await?;
-        // An older node ignores `no_set`.
-        ensure!(
-            fetch(first, mesh).await?.set.is_empty(),
-            "this control node is too old for --release: upgrade all control nodes first"
-        );
     }
     printer.done(&json!({ "released": released }), &lines.join("\n"))
 }

@@ -24,10 +24,7 @@ pub(crate) struct AppNode {
     pub(super) version: String,
     pub(crate) is_lost: bool,
     pub(super) is_cordoned: bool,
-    /// It runs 0.2.0, which has no facts and no routers.
-    #[serde(skip)]
-    pub(super) is_too_old: bool,
-    /// `None` if it is lost, or too old to report any.
+    /// `None` if it is lost or does not answer.
     pub(crate) facts: Option<AppNodeFacts>,
 }
 
@@ -107,7 +104,6 @@ pub(super) async fn query(
         version: pop.version,
         is_lost: !entry.alive || pop.fenced,
         is_cordoned: pop.cordoned,
-        is_too_old: false,
         facts: None,
     };
     if node.is_lost {
@@ -115,19 +111,12 @@ pub(super) async fn query(
     }
     match survey::read(mesh, &node.name, About::Facts(question), max_age_ms).await {
         Ok(facts) => node.facts = Some(facts),
-        // Nodes of 0.2.0 refuse the question.
-        Err(why)
-            if why.downcast_ref().is_some_and(|why: &Refusal| why.has_reason("POP_REFUSED")) =>
-        {
-            node.is_too_old = true;
-        }
         Err(why) => return (node, Some(why)),
     }
     (node, None)
 }
 
-/// Returns the apps and menus by name, and the menus' references; none with an older control node, or without
-/// permission.
+/// Returns the apps and menus by name, and the menus' references; none without permission.
 pub(super) async fn fetch_apps(
     mesh: &Mesh,
 ) -> Result<(BTreeMap<String, AppKind>, Vec<MenuReference>)> {

@@ -34,7 +34,7 @@ fn tenant_of<S: Serializer>(centre: &Centre, serializer: S) -> Result<S::Ok, S::
     serializer.serialize_str(&centre.tenant)
 }
 
-/// Returns `None` with an older control node, or without permission.
+/// Returns `None` without permission.
 pub(super) async fn fetch(mesh: &Mesh) -> Result<Option<Vec<CentreFacts>>> {
     let mut request = ListObjectsRequest {
         collection: COLLECTION.into(),
@@ -92,7 +92,6 @@ pub(crate) async fn warnings(centre: Centre, mesh: &Mesh) -> Vec<Warning> {
         let nodes: Vec<_> = join_all(queries).await.into_iter().map(|(node, _)| node).collect();
         found.push(("regions", rules::centres::missing_node(&facts.centre, &nodes)));
         found.push(("", rules::centres::missing_socket(&nodes)));
-        found.push(("", rules::centres::old_nodes(&nodes)));
     }
     let warnings = found.into_iter().filter_map(|(field, finding)| {
         finding.map(|one| Warning { field: field.into(), message: one.sentence, fix: one.fix })

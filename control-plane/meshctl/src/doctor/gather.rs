@@ -290,10 +290,7 @@ pub(crate) fn add_members(
         let name = node.name();
         let report: Option<ControlFacts> = serde_json::from_str(&node.facts).ok();
         if report.is_none() {
-            let why = node
-                .error
-                .clone()
-                .unwrap_or_else(|| "its version does not support diagnostics".into());
+            let why = node.error.clone().unwrap_or_else(|| "its diagnostics cannot be read".into());
             facts.missing.insert(name.clone(), why);
         }
         if node.role.is_some() {

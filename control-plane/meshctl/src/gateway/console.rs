@@ -1,7 +1,6 @@
 //! `meshctl console`: the gateway for one person, on loopback and with that person's certificate.
 //!
-//! Its sessions exist only in this process, so a login needs no quorum. It refuses API tokens: a node that
-//! predates them would ignore one and grant the certificate's rights.
+//! Its sessions exist only in this process, so a login needs no quorum. It refuses API tokens.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};

@@ -224,9 +224,9 @@ pub(crate) struct Import {
     #[arg(long, default_value_t = 10_000, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) batch: u32,
-    /// For control nodes running 0.1.0: a batch repeated under the same name is applied once
-    #[arg(long, default_value = "1", value_name = "NAME", hide = true)]
-    pub(crate) run: String,
+    /// Has no effect, and is accepted for existing scripts
+    #[arg(id = "run", long = "run", value_name = "NAME", hide = true)]
+    _run: Option<String>,
     #[command(flatten)]
     pub(crate) how: ImportArgs,
 }

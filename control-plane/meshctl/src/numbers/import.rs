@@ -6,12 +6,9 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use control_core::command::IMPORT_MAX;
-use control_plane::hex::hex;
-use prost::Message;
 use proto::control::known_numbers::Standing;
 use proto::control::{Block, ImportBlocksRequest};
 use serde_json::json;
-use sha2::{Digest, Sha256};
 use tonic::Code;
 
 use super::args::{Import, ImportArgs, ImportBlock};
@@ -20,10 +17,8 @@ use super::entries::{Entries, Entry};
 use super::sheet::{self, Defaults};
 use super::typed::{self, NumberFormat};
 use super::{To, amend, client};
-use crate::connect::{announce, new_request_id, options_of};
-use crate::refusal::Refusal;
+use crate::connect::{announce, options};
 use crate::rows::RowErrors;
-use crate::table::note;
 use crate::text;
 use crate::values::counted;
 
@@ -63,7 +58,7 @@ pub(super) async fn run(import: Import, to: To<'_>) -> Result<()> {
             }
         }
     }
-    execute(entries, &import.how, import.batch as usize, &import.run, to).await
+    execute(entries, &import.how, import.batch as usize, to).await
 }
 
 pub(super) async fn run_block(import: ImportBlock, to: To<'_>) -> Result<()> {
@@ -71,7 +66,7 @@ pub(super) async fn run_block(import: ImportBlock, to: To<'_>) -> Result<()> {
     let mut entries = Entries::default();
     need_pool(&defaults)?;
     entries.add(None, block(&import.first, import.count, &defaults));
-    execute(entries.finish()?, &import.how, IMPORT_MAX, &new_request_id(), to).await
+    execute(entries.finish()?, &import.how, IMPORT_MAX, to).await
 }
 
 fn defaults(how: &ImportArgs) -> Defaults {
@@ -102,7 +97,6 @@ async fn execute(
     entries: Vec<Entry>,
     how: &ImportArgs,
     batch: usize,
-    run: &str,
     (mesh, printer): To<'_>,
 ) -> Result<()> {
     announce(&how.write);
@@ -110,21 +104,11 @@ async fn execute(
         return amend::undo(&entries, how, batch, (mesh, printer)).await;
     }
     let given_id = how.write.request_id.as_ref();
-    let (new, known, run) = if given_id.is_some() {
+    let (new, known) = if given_id.is_some() {
         // A retry gets the original answer only if the request is identical.
-        (entries, Vec::new(), run.to_owned())
+        (entries, Vec::new())
     } else {
-        match batches::compare(&entries, mesh).await {
-            Ok((new, known)) => (new, known, new_request_id()),
-            Err(error) if is_too_old(&error) && !how.skip_existing => {
-                note(
-                    "this control node is too old to detect existing numbers, so a repeated \
-                    batch is counted again",
-                );
-                (entries, Vec::new(), run.to_owned())
-            }
-            Err(error) => return Err(error),
-        }
+        batches::compare(&entries, mesh).await?
     };
     if !how.skip_existing {
         refuse_conflicts(&known)?;
@@ -135,9 +119,7 @@ async fn execute(
         bail!("--request-id identifies one request, but this import needs {count}: omit it");
     }
     let write = async |blocks: Vec<Block>| -> Result<u32> {
-        let mut request = ImportBlocksRequest { options: None, blocks };
-        let id = given_id.cloned().unwrap_or_else(|| batch_id(&run, &request));
-        request.options = Some(options_of(&how.write, id));
+        let request = ImportBlocksRequest { options: options(&how.write), blocks };
         let ask = async |channel, request| client(channel).import_blocks(request).await;
         Ok(mesh.call(request, ask).await?.imported)
     };
@@ -150,10 +132,6 @@ async fn execute(
     };
     printer
         .done(&json!({ "imported": imported, "existing": existing, "batches": count }), &sentence)
-}
-
-fn is_too_old(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<Refusal>().is_some_and(|refusal| refusal.has_reason("UNKNOWN_METHOD"))
 }
 
 /// Rejects numbers whose details in the inventory differ from the import.
@@ -175,11 +153,4 @@ fn refuse_conflicts(known: &[ExistingRange]) -> Result<()> {
     let fix = "--skip-existing leaves these as they are and imports the others; `numbers get` \
                shows one, `numbers move` changes its pool";
     faults.refuse(Code::AlreadyExists, "ALREADY_EXISTS", fix)
-}
-
-/// The same batch of the same run is taken once.
-fn batch_id(run: &str, request: &ImportBlocksRequest) -> String {
-    let hash =
-        Sha256::new().chain_update(run).chain_update([0]).chain_update(request.encode_to_vec());
-    format!("import-{:.40}", hex(&hash.finalize()))
 }

@@ -11,8 +11,7 @@ pub(crate) mod stats;
 
 use std::process::ExitCode;
 
-use anyhow::{Result, ensure};
-use control_core::level::newest_options_level;
+use anyhow::Result;
 use control_core::state::hide_passwords;
 pub(crate) use headers::TryHeaders;
 pub(crate) use manual::{explain, profile_names};
@@ -20,12 +19,12 @@ pub(crate) use profile::ProfileDoc;
 use proto::control::review_request::Subject;
 use proto::control::routing_client::RoutingClient;
 use proto::control::{
-    DeleteTrunkRequest, ListRequest, PutTrunkRequest, ReadConsistency, Trunk, UpdateTrunkRequest,
-    Warning, WriteOptions, WriteResponse,
+    DeleteTrunkRequest, ListRequest, ReadConsistency, Trunk, UpdateTrunkRequest, Warning,
+    WriteOptions, WriteResponse,
 };
 use serde_json::json;
 pub(crate) use set::{SetTrunk, apply, normalize};
-use tonic::{Code, Status};
+use tonic::Code;
 
 use crate::cli::{Pages, PutTrunk, Read, Srtp, Transport, Trunks, Write};
 use crate::connect::{LIST_BYTES_MAX, Mesh, options};
@@ -145,18 +144,11 @@ async fn store_one(mut trunk: Trunk, put: &PutTrunk, mesh: &Mesh, printer: &Prin
     if trunk.names_site() {
         trunk.expand_sites(&crate::sites::fetch_pops(mesh).await?)?;
     }
-    let has_options = trunk.profile.is_some();
     // An empty profile removes the stored one.
     trunk.profile.get_or_insert_default();
     let mut warnings = review::warnings(Subject::Trunk(trunk.clone()), mesh).await?;
     warnings.extend(warn_of_transit(&trunk).into_iter().chain(unset));
-    let options = options(&put.write);
-    let answer = if has_options {
-        update(options, trunk.clone(), None, mesh).await?
-    } else {
-        let ask = async |channel, request| RoutingClient::new(channel).put_trunk(request).await;
-        mesh.call(PutTrunkRequest { options, trunk: Some(trunk.clone()) }, ask).await?
-    };
+    let answer = update(options(&put.write), trunk.clone(), None, mesh).await?;
     report(trunk, answer, warnings, printer)
 }
 
@@ -169,37 +161,15 @@ fn warn_of_transit(trunk: &Trunk) -> Option<Warning> {
     })
 }
 
-/// Writes with the RPC that older nodes reject; with the other one they would silently drop the profile.
+/// Writes a trunk. With `previous`, it does so only if that is what is stored.
 pub(crate) async fn update(
     options: Option<WriteOptions>,
     trunk: Trunk,
     previous: Option<Trunk>,
     mesh: &Mesh,
 ) -> Result<WriteResponse> {
-    let ask = async |channel, request| match RoutingClient::new(channel).update_trunk(request).await
-    {
-        Err(status) if status.code() == Code::Unimplemented => Err(Status::unimplemented(
-            "options and `trunks set` need feature level 7: upgrade all control nodes first",
-        )),
-        answer => answer,
-    };
-    let id = trunk.trunk_id.clone();
-    let level = newest_options_level(&trunk);
-    let is_checked = level.is_some() && options.as_ref().is_none_or(|it| !it.validate_only);
-    let answer =
-        mesh.call(UpdateTrunkRequest { options, trunk: Some(trunk), previous }, ask).await?;
-    // An older node drops the options that it does not know. A caller who may not read cannot tell.
-    if is_checked && let Ok(stored) = fetch(&id, mesh).await {
-        ensure!(
-            newest_options_level(&stored) >= level,
-            "trunk {id} was stored without {}: upgrade all control nodes, then repeat this command",
-            match level {
-                Some(10) => "--may-call and other options of feature level 10",
-                _ => "failover.reinvite, which needs feature level 11",
-            }
-        );
-    }
-    Ok(answer)
+    let ask = async |channel, request| RoutingClient::new(channel).update_trunk(request).await;
+    mesh.call(UpdateTrunkRequest { options, trunk: Some(trunk), previous }, ask).await
 }
 
 fn report(

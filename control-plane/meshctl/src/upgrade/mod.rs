@@ -10,7 +10,7 @@ use std::io::{Write as _, stderr};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use proto::control::list_pops_response::Entry;
 use proto::site::PREFIX;
@@ -22,6 +22,7 @@ use crate::host::{self, Host};
 use crate::table::{Printer, note};
 use crate::up::running;
 use crate::values::{counted, duration_ms};
+use crate::versions::{OLDEST_PEER, list_too_old};
 use crate::{pops, status, survey};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -167,6 +168,7 @@ impl Upgrade {
                 find(all, name)?;
             }
         }
+        check_versions(all)?;
         self.check_whole(all)?;
         let mut due: Vec<&Node> =
             all.iter().filter(|node| node.version != self.to || node.is_replaced).collect();
@@ -344,6 +346,19 @@ fn find<'a>(all: &'a [Node], name: &str) -> Result<&'a Node> {
     })
 }
 
+/// A skipped node counts too, because it would run beside the new version. A stopped one does not.
+fn check_versions(all: &[Node]) -> Result<()> {
+    let running = all.iter().filter(|node| node.is_up);
+    if let Some(old) = list_too_old(running.map(|node| (&node.name, &node.version))) {
+        bail!(
+            "a rolling upgrade needs {OLDEST_PEER} or later on every node, and these are older: {old}. \
+             Either upgrade to {OLDEST_PEER} first, with the meshctl of {OLDEST_PEER}, or stop all nodes, \
+             install the new version and start them again: see docs/guides/upgrade.md"
+        );
+    }
+    Ok(())
+}
+
 /// With fewer than three voters, any restart loses the quorum, so require only that all are up.
 fn check_majority(all: &[Node]) -> Result<()> {
     let voters = all.iter().filter(|node| node.role < Role::Pop && !node.is_learner);
@@ -483,6 +498,21 @@ mod tests {
             || Node { role: Role::Follower, is_up: true, is_learner: true, ..<_>::default() };
         all.extend([learner(), learner()]);
         check_majority(&all).expect_err("learners have no vote");
+    }
+
+    #[test]
+    fn a_running_node_that_is_too_old_is_named_even_if_it_is_skipped() {
+        let mut all = mesh();
+        for (node, version) in all.iter_mut().zip(["0.3.1", OLDEST_PEER, "0.1.0", "0.10.0"]) {
+            node.version = version.into();
+        }
+        for flags in ["", "iad1", "--skip fra1,control-1"] {
+            let refusal = plan(flags, &all);
+            assert!(refusal.contains("older: fra1 (0.3.1), control-1 (0.1.0). "), "{refusal}");
+        }
+        all[0].is_up = false;
+        all[2].version = "2".into();
+        assert_eq!(plan("--skip fra1", &all), "control-2@192.0.2.2 iad1@iad.example");
     }
 
     #[test]

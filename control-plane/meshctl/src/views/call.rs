@@ -395,7 +395,9 @@ mod tests {
             { "end": at(25), "seconds": 5.0, "received": 0, "jitter_ms": 2.0 },
         ]);
         let sound = json!({ "legs": [{ "leg": "out", "quality": null, "timeline": timeline }] });
-        let reply = serde_json::from_value(json!({ "calls": [], "sound": sound })).unwrap();
+        let reply =
+            json!({ "calls": [], "sound": sound, "takeover_room": { "calls": 0, "cost": 0 } });
+        let reply = serde_json::from_value(reply).unwrap();
         add_media(&mut legs, "fra1", &reply);
         assert_eq!([legs[0].mos, legs[1].mos], [None, Some(3.5)]);
         let points: Vec<_> = legs[1].quality.iter().map(|it| (it.loss, it.jitter_ms)).collect();

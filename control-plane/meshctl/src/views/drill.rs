@@ -80,8 +80,7 @@ impl View for PreviewDrill {
             majority_warning(&poll.mesh, region.as_deref()),
         )
         .await?;
-        let rooms =
-            standbys.into_iter().filter_map(|(pop, calls)| Some((pop, calls.takeover_room?)));
+        let rooms = standbys.into_iter().map(|(pop, calls)| (pop, calls.takeover_room));
         let mut rooms: BTreeMap<_, _> = rooms.collect();
         let mut halves = Vec::new();
         let mut obstacles = Vec::new();

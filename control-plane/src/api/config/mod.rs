@@ -121,7 +121,7 @@ impl Api {
         let plan = draft.diff_config(set, objects, may_reveal);
         secrets.iter().for_each(|resource| self.0.reads.note(&rights.caller(), resource));
         let mut plan = plan.map_err(|refusal| with_subject(refusal.into()))?;
-        plan.changes.iter().try_for_each(|planned| check_planned(planned, rights, &draft))?;
+        plan.changes.iter().try_for_each(|planned| check_planned(planned, rights))?;
         draft.rehearse_config(&mut plan).map_err(|refusal| refused(refusal, rights))?;
         let ConfigPlan { changes, unchanged, owned, .. } = plan;
         let [reads_trunks, reads_routes] = ["trunks", "routes"].map(|list| rights.reads(list));
@@ -192,14 +192,14 @@ fn check_object(object: &ConfigObject) -> Result<(), Failure> {
 }
 
 /// Validates an object that has all its secrets.
-fn check_whole(key: &Key, object: &ConfigObject, state: &State) -> Result<(), Failure> {
+fn check_whole(key: &Key, object: &ConfigObject) -> Result<(), Failure> {
     let kind = Some(config::command(key, Some(object.clone())));
     validate(&Command { request_id: "check".into(), principal: "check".into(), kind })?;
-    trunk_of(object).map_or(Ok(()), |trunk| routing::tls::check_pops(trunk, state))
+    Ok(())
 }
 
 /// Checks one change of a plan. An unchanged object is not checked, because older rules may have let it in.
-fn check_planned(planned: &PlannedChange, rights: &Rights, state: &State) -> Result<(), Failure> {
+fn check_planned(planned: &PlannedChange, rights: &Rights) -> Result<(), Failure> {
     let PlannedChange { key, change, .. } = planned;
     let Some(object) = &change.object else {
         let hidden = |_| Failure::forbidden("the set has other objects, which you may not read");
@@ -207,7 +207,7 @@ fn check_planned(planned: &PlannedChange, rights: &Rights, state: &State) -> Res
     };
     let check = || {
         check_object(object)?;
-        check_whole(key, object, state)?;
+        check_whole(key, object)?;
         config::references(object).iter().try_for_each(|target| rights.check_read(target))
     };
     check().map_err(|failure| failure.about(key))
@@ -253,7 +253,7 @@ fn check_trunk(
     }
     let mut whole = object.clone();
     config::keep_secrets(&mut whole, stored.as_ref()).map_err(Failure::invalid)?;
-    check_whole(key, &whole, state)
+    check_whole(key, &whole)
 }
 
 /// Warns of new credentials without a password, as an export has them. The draft no longer shows them as new.

@@ -401,7 +401,7 @@ async fn checked(blocks: Vec<Block>) -> Result<Vec<Block>, Failure> {
     done.map_err(|_| Failure::internal("the blocks were not read"))?
 }
 
-/// Returns the oldest command that fits, because older nodes know only that one.
+/// Returns the oldest command that fits, because it needs the lowest feature level.
 fn allocation(r: AllocateNumberRequest) -> Result<command::Kind, Failure> {
     let AllocateNumberRequest { tenant, which, candidates, tags, compliance, expect, .. } = r;
     let which = which.ok_or_else(|| {

@@ -4,7 +4,7 @@ mod explain;
 mod options;
 pub(super) mod review;
 mod test_call;
-pub(super) mod tls;
+mod tls;
 
 use control_core::replica::Replica;
 use control_core::secrets;
@@ -218,11 +218,6 @@ impl Api {
             secrets::check_no_hidden_values(&trunk).map_err(Failure::invalid)?;
         }
         review::check_trunk(&trunk)?;
-        if trunk.transport() == proto::control::Transport::Tls {
-            let trunk = trunk.clone();
-            let inspect = move |replica: &Replica| tls::check_pops(&trunk, replica.state());
-            self.0.cluster.read(Freshness::Linearizable, inspect).await?.0?;
-        }
         if let Some(mut previous) = previous {
             hide_passwords(&mut previous);
             let update = UpdateTrunk { trunk: Some(trunk), previous: previous.encode_to_vec() };

@@ -5,7 +5,7 @@ use control_core::state::store::Store;
 use proto::control::{Transport, Trunk, Warning};
 use proto::profile::settings;
 
-use super::review::{ENTRIES_MAX, warning};
+use super::review::warning;
 
 /// Returns what is doubtful about writing them.
 pub(super) fn review<S: Store>(trunk: &Trunk, state: &State<S>) -> Vec<Warning> {
@@ -14,24 +14,6 @@ pub(super) fn review<S: Store>(trunk: &Trunk, state: &State<S>) -> Vec<Warning> 
     if trunk.port == if is_tls { 5060 } else { 5061 } {
         let message = "SIP over TLS is usually at port 5061, and UDP and TCP are at 5060";
         found.push(warning("port", message, "compare --port and --transport with the peer's data"));
-    }
-    if is_tls || settings::has_options(trunk) {
-        let pops = trunk.pop_ids.iter().chain(&trunk.accepted_pop_ids).take(ENTRIES_MAX);
-        for pop in pops.filter_map(|id| state.pop(id)).filter(|pop| pop.version.starts_with("0.1."))
-        {
-            let what = if is_tls { "speaks no TLS" } else { "ignores its options" };
-            let message = format!("POP {} runs {}, which {what}", pop.pop_id, pop.version);
-            found.push(warning("pop_ids", message, "upgrade that POP first, or leave it out"));
-        }
-    }
-    if control_core::level::has_level_10_options(trunk) {
-        let pops = trunk.pop_ids.iter().chain(&trunk.accepted_pop_ids).take(ENTRIES_MAX);
-        for pop in pops.filter_map(|id| state.pop(id)).filter(|pop| pop.version.starts_with("0.2."))
-        {
-            let (id, version) = (pop.pop_id, pop.version);
-            let message = format!("POP {id} runs {version}, which ignores options of level 10");
-            found.push(warning("pop_ids", message, "upgrade that POP first, or leave it out"));
-        }
     }
     if let Some(other) = state.conflicting_account(trunk) {
         let message = format!("account {other} has the same number, but calls ring only one");

@@ -6,18 +6,6 @@ use proto::control::{Transport, Trunk, Warning};
 use proto::profile::tls;
 
 use super::review::{ENTRIES_MAX, warning};
-use crate::api::Failure;
-
-/// Refuses a TLS trunk at a POP of the release before TLS, which would call it by UDP.
-pub(in crate::api) fn check_pops<S: Store>(trunk: &Trunk, state: &State<S>) -> Result<(), Failure> {
-    let is_old = |id: &&String| state.pop(id).is_some_and(|pop| pop.version.starts_with("0.1."));
-    let why = "would call this trunk without encryption: upgrade it first";
-    let old = trunk.pop_ids.iter().take(ENTRIES_MAX).find(is_old);
-    let old = old.filter(|_| trunk.transport() == Transport::Tls);
-    old.map_or(Ok(()), |pop| {
-        Err(Failure::invalid(format!("transport is tls, but POP {pop} {why}")))
-    })
-}
 
 /// Names the POPs of an account at which its phones could not register.
 fn listeners_of_account<S: Store>(account: &Trunk, state: &State<S>) -> Vec<Warning> {

@@ -679,7 +679,6 @@ async fn refusals(anna: &Channel, row: &Row) -> Vec<String> {
     let id = format!("once-{}", rpc.replace('/', "-"));
     let begin = revision(anna).await;
     if row.writes {
-        // To a node that does not know `validate_only` the first is a write without id.
         let mut both = (row.good)("both");
         let invalid = Err((Code::InvalidArgument, "INVALID"));
         // options.validate_only, which is merged into the options before it.

@@ -45,7 +45,7 @@ pub struct Ticket {
     pub kind: TicketKind,
     /// The agent who asks for a consultation.
     pub consulted_by: Option<String>,
-    /// `None` if a node of 0.3.0 has made the ticket or passed it on.
+    /// `None` for a ticket that is known only from an agent's `resume`.
     pub auto_answer: Option<bool>,
     /// Only a router has this and the following fields.
     #[serde(skip)]

@@ -441,8 +441,7 @@ fn setup(
     request: &Request,
     caller: Box<proto::call::Caller>,
 ) -> CallSetup {
-    // An older POP knows nothing of privacy and shows what it gets, but an emergency service must be able
-    // to call back.
+    // An application node shows `from` to its app. An emergency service must be able to call back.
     let is_hidden = caller.withheld && !emergency::is_emergency(&caller, &half.record.to);
     let shown = |text: &str| if is_hidden { String::new() } else { text.to_owned() };
     CallSetup {

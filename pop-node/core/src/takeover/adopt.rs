@@ -193,9 +193,8 @@ impl Takeover<'_> {
             return true;
         }
         let needs_port = |due: &&DueHalf| self.place(&due.owner.pop, &due.restored).is_none();
-        let cannot_pass_on = halves.len() == 2 && self.is_next_guardian_old(restored);
         self.resources.ports.can_take(halves.iter().filter(needs_port).count(), now)
-            && (cannot_pass_on || halves.iter().all(|due| self.is_within_margin(&due.restored)))
+            && halves.iter().all(|due| self.is_within_margin(&due.restored))
     }
 
     /// Returns whether taking a half keeps this POP within [`Resources::takeover_room`]. It adds no call if the

@@ -12,7 +12,7 @@ use proto::control::Pop;
 use proto::id::{CallId, Epoch, PopId, TrunkId};
 
 use super::Accepted;
-use super::movability::{cannot_read, lacks_tls, lacks_webrtc};
+use super::movability::lacks_tls;
 use crate::random::hash;
 use crate::view::View;
 
@@ -76,10 +76,9 @@ pub(super) fn guardians(
     call: CallId,
 ) -> Vec<(PopId, Epoch)> {
     let mut others = others(view, own, peer, trunks, call);
-    let can_read = |pop: &PopId| !trunks.iter().any(|trunk| lacks_webrtc(view, trunk, pop));
     others.retain(|other| other.home || !at_home);
     let heir = heir.filter(|heir| !at_home || share_region(view, own, heir));
-    let heir = heir.filter(|heir| *heir != own && stays(view, heir) && can_read(heir));
+    let heir = heir.filter(|heir| *heir != own && stays(view, heir));
     let heir = heir.filter(|heir| !trunks.iter().any(|trunk| lacks_tls(view, trunk, heir)));
     let chosen = match peer {
         Some(peer) => between(&others, heir, peer, Accepted::by_all(view, trunks, peer)),
@@ -130,7 +129,6 @@ fn local<'a>(others: &[GuardianCandidate<'a>], heir: Option<&'a PopId>) -> Vec<&
     first.into_iter().chain(second.map(|other| other.id)).collect()
 }
 
-/// Leaves out the POPs that cannot read the capsule.
 fn others<'a>(
     view: &'a View,
     own: &PopId,
@@ -143,12 +141,7 @@ fn others<'a>(
     let is_near = |end: &Option<&Pop>, pop: &Pop| end.is_some_and(|end| end.region == pop.region);
     let is_one_site = matches!(ends, [Some(own), Some(peer)] if own.site_key() == peer.site_key());
     let call = hash(0, &call.0);
-    let others = view.pops().filter(|(id, pop)| {
-        *id != own
-            && Some(*id) != peer
-            && !pop.fenced
-            && !trunks.iter().flatten().any(|trunk| cannot_read(trunk, pop))
-    });
+    let others = view.pops().filter(|(id, pop)| *id != own && Some(*id) != peer && !pop.fenced);
     let other = |(id, pop): (&'a PopId, &'a Pop)| {
         let by = |trunk: &Option<_>| {
             trunk.map_or(Accepted::Unknown, |it| Accepted::of(it, id, Some(pop)))
@@ -349,23 +342,6 @@ mod tests {
             let both = chosen(None, &["alone", "abroad"], call);
             assert_eq!((both[0].as_str(), both.len()), ("iad2", 2));
             assert_eq!(chosen(None, &["abroad", "alone"], call), both, "the halves would part");
-        }
-    }
-
-    #[test]
-    fn a_browser_is_not_left_to_a_pop_of_an_older_release() {
-        let version = |pop: &Pop| if pop.pop_id == "sin2" { "0.3.0" } else { "0.2.0" };
-        let mut view = with(MESH, |pop| pop.version = version(pop).into());
-        let web = proto::profile::phone::browser_trunk("web", String::new(), vec!["fra2".into()]);
-        let put = change::Kind::Put(Resource { kind: Some(Kind::Trunk(web)) });
-        let changes = vec![Change { kind: Some(put) }];
-        view.apply(ViewUpdate::Event(Event { prev_revision: 1, revision: 2, changes })).unwrap();
-        let own = Chooser { id: &pop("fra1"), heir: Some(&pop("fra2")), at_home: false };
-        for peer in [None, Some(pop("iad1"))] {
-            let trunks = [TrunkId::new("web").unwrap()];
-            let chosen = guardians(&view, own, peer.as_ref(), &trunks, CallId([7; 16]));
-            let expected = std::iter::once(pop("sin2")).chain(peer);
-            assert!(chosen.into_iter().map(|(id, _)| id).eq(expected));
         }
     }
 

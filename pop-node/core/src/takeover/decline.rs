@@ -1,8 +1,8 @@
 //! A guardian without room for the half of a lost POP passes it to the guardians after it. If there is none,
 //! or the next one lacks the capsule or cannot be told, the half ends with a BYE and a record.
 //!
-//! A decline is a `CallRejoin` on a stream of its own, which is the form that 0.2.0 understands. The receiver
-//! acknowledges it by closing the stream, so declines can be repeated and limited to [`DECLINES_AT_ONCE`].
+//! A decline is a `CallRejoin` on a stream of its own. The receiver acknowledges it by closing the stream, so
+//! declines can be repeated and limited to [`DECLINES_AT_ONCE`].
 //! Each is of a held capsule, which bounds their number.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -28,7 +28,6 @@ const DECLINE_TIMEOUT: Duration = Duration::from_secs(60);
 struct Decline {
     owner: Owner,
     since: Instant,
-    is_repeated: bool,
 }
 
 /// The declines for one guardian.
@@ -54,8 +53,7 @@ impl Takeover<'_> {
     /// Passes a half on, or ends it if no guardian is left.
     pub(super) fn decline(&mut self, owner: Owner, restored: RestoredHalf, now: Instant) {
         let later = self.later_guardians(&restored);
-        let is_second = self.guard.find_held(&owner).is_some_and(|held| held.declined.is_some());
-        if later.is_empty() || is_second && self.is_next_guardian_old(&restored) {
+        if later.is_empty() {
             return self.end_declined(&owner, restored, now);
         }
         self.resources.counters.halves_declined += 1;
@@ -65,11 +63,7 @@ impl Takeover<'_> {
         // All are told, because the next one may be lost before it has taken the half.
         for guardian in later {
             let queue = self.guard.declines.queues.entry(guardian).or_default();
-            queue.waiting.push_back(Decline {
-                owner: owner.clone(),
-                since: now,
-                is_repeated: false,
-            });
+            queue.waiting.push_back(Decline { owner: owner.clone(), since: now });
         }
     }
 
@@ -96,13 +90,6 @@ impl Takeover<'_> {
         restored: &'a RestoredHalf,
     ) -> impl Iterator<Item = &'a PopId> {
         self.live_guardians(restored).skip_while(|id| **id != self.resources.config.id).skip(1)
-    }
-
-    /// Returns whether the next guardian runs 0.1 or 0.2. These remember only one decline of a half, and end a
-    /// local call when its first half is declined.
-    pub(super) fn is_next_guardian_old(&self, restored: &RestoredHalf) -> bool {
-        let next = self.guardians_after_us(restored).next();
-        next.and_then(|pop| self.resources.view.pop(pop)).is_some_and(super::movability::is_old)
     }
 
     /// Ends a half that no guardian has room for, and the other half of its call.
@@ -136,7 +123,7 @@ impl Takeover<'_> {
                 };
                 for (stream, (decline, _)) in queue.sent.extract_if(.., is_old) {
                     self.resources.close_stream(stream);
-                    queue.waiting.push_front(Decline { is_repeated: true, ..decline });
+                    queue.waiting.push_front(decline);
                 }
             }
             while queue.sent.len() < DECLINES_AT_ONCE
@@ -170,20 +157,14 @@ impl Takeover<'_> {
         let Some(queue) = queue.filter(|queue| queue.sent.contains_key(stream)) else {
             return false;
         };
-        let bye = match event {
+        let is_refused = match event {
             StreamEvent::Opened | StreamEvent::Failed => return true,
-            StreamEvent::Message(message) => match &message.kind {
-                Some(Kind::Bye(bye)) => Some(bye),
-                _ => None,
-            },
-            StreamEvent::Closed => None,
+            StreamEvent::Message(message) => matches!(message.kind, Some(Kind::Bye(_))),
+            StreamEvent::Closed => false,
         };
         let sent = queue.sent.remove(stream);
         self.resources.close_stream(stream.clone());
-        // 0.2.0 also answers with a BYE when it has taken the half because of the first decline.
-        if let Some(((decline, _), bye)) = sent.zip(bye)
-            && (!decline.is_repeated || bye.reason == EndCause::NotMoved.name())
-        {
+        if let Some((decline, _)) = sent.filter(|_| is_refused) {
             self.handle_failed_decline(&decline.owner, &stream.peer, now);
         }
         true

@@ -9,7 +9,6 @@ use proto::time::{Duration, Instant};
 
 use super::Takeover;
 use super::adopt::is_urgent;
-use super::feed::Feed;
 use super::own::{OwnHalf, trunks};
 use super::stop::Stop;
 use crate::call::{Input, NO_MEDIA, Name, TakeoverInput};
@@ -67,7 +66,7 @@ impl Takeover<'_> {
         if self.guard.drain_at.is_some_and(|at| at > now) {
             return;
         }
-        let hurries = is_leaving(self.resources) && !self.guard.feeds.values().any(Feed::is_narrow);
+        let hurries = is_leaving(self.resources);
         let (at_once, round) = if hurries { (AT_ONCE_SICK, ROUND_SICK) } else { (AT_ONCE, ROUND) };
         self.guard.drain_at = (!self.guard.own.is_empty()).then(|| now + round);
         self.guard.forget_gone_handovers();

@@ -13,7 +13,7 @@ use proto::id::{Epoch, PopId};
 use proto::time::{Duration, Instant, earlier};
 
 use super::own::{Capsules, ChoiceInputs, GuardianState, OwnHalf, list};
-use super::{FIRST_WINDOW, Takeover, WINDOW, bytes_max};
+use super::{Takeover, WINDOW, bytes_max};
 use crate::call::Name;
 use crate::resources::{CallStream, Link, Refusal, Resources};
 
@@ -40,8 +40,6 @@ pub(super) struct Feed {
     last_offered: Option<Name>,
     offer_at: Option<Instant>,
     in_flight: u32,
-    /// The guardian named this window on this stream.
-    window: u32,
     synced: bool,
     reopen_at: Option<Instant>,
 }
@@ -123,7 +121,6 @@ impl Takeover<'_> {
         feed.pending = theirs.map(|(name, _)| *name).collect();
         feed.refused.clear();
         feed.in_flight = 0;
-        feed.window = 0;
         feed.synced = false;
         if feed.pending.is_empty() && feed.gone.is_empty() {
             return;
@@ -205,7 +202,6 @@ impl Takeover<'_> {
         let own = name.and_then(|name| self.guard.own.get_mut(&name));
         if let Some(feed) = self.guard.feeds.get_mut(guardian) {
             feed.in_flight = feed.in_flight.saturating_sub(1);
-            feed.window = ack.window;
             match name.filter(|_| own.as_ref().is_some_and(|own| own.is_guarded_by(guardian))) {
                 Some(name) if ack.version == 0 => drop(feed.refused.insert(name)),
                 Some(name) if feed.refused.remove(&name) => feed.offer_again(),
@@ -282,12 +278,7 @@ impl Feed {
     }
 
     fn has_room(&self) -> bool {
-        self.in_flight < self.window.clamp(FIRST_WINDOW, WINDOW)
-    }
-
-    /// The guardian is not known to have room for more answers than a 0.1.0 has.
-    pub(super) const fn is_narrow(&self) -> bool {
-        self.is_open() && self.window < WINDOW
+        self.in_flight < WINDOW
     }
 
     /// The guardian has yet to confirm something that was sent.
@@ -400,16 +391,6 @@ impl super::TakeoverState {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_guardian_that_names_a_wider_window_gets_it() {
-        let room = |window| {
-            (0..)
-                .take_while(|&in_flight| Feed { in_flight, window, ..Feed::default() }.has_room())
-                .count()
-        };
-        assert_eq!([0, 100, u32::MAX].map(room), [32, 100, 256]);
-    }
 
     #[test]
     fn a_capsule_that_is_too_long_leaves_its_place_out() {

@@ -77,8 +77,6 @@ const HELD_PER_CALL: usize = 4;
 /// A guardian may have this many capsules and ends unconfirmed. A call makes four, so this bounds the calls
 /// that are guarded in one round trip.
 const WINDOW: u32 = 256;
-/// The window until the guardian announces its own: the queue of a 0.1.0 POP has no room for more answers.
-const FIRST_WINDOW: u32 = 32;
 
 /// The owner of the half in a capsule.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

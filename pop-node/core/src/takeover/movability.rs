@@ -37,7 +37,7 @@ impl Accepted {
     /// Does what [`Self::by`] does, without its lookups.
     pub(super) fn of(trunk: &Trunk, id: &PopId, pop: Option<&Pop>) -> Self {
         let mut named = trunk.accepted_pop_ids.iter().chain(&trunk.pop_ids);
-        if pop.is_some_and(|pop| needs_tls_of(trunk, pop) || cannot_read(trunk, pop)) {
+        if pop.is_some_and(|pop| needs_tls_of(trunk, pop)) {
             Self::No
         } else if named.any(|named| named == id.as_str() || named == "*") {
             Self::Yes
@@ -70,20 +70,6 @@ fn needs_tls_of(trunk: &Trunk, pop: &Pop) -> bool {
 
 pub(super) fn lacks_tls(view: &View, trunk: &TrunkId, pop: &PopId) -> bool {
     view.trunk(trunk).zip(view.pop(pop)).is_some_and(|(trunk, pop)| needs_tls_of(trunk, pop))
-}
-
-/// Returns whether the POP runs 0.1 or 0.2.
-pub(super) fn is_old(pop: &Pop) -> bool {
-    pop.version.starts_with("0.1.") || pop.version.starts_with("0.2.")
-}
-
-/// Returns whether the trunk is one of browsers, whose capsules the POP cannot read.
-pub(super) fn cannot_read(trunk: &Trunk, pop: &Pop) -> bool {
-    is_old(pop) && proto::profile::phone::is_browser(trunk)
-}
-
-pub(super) fn lacks_webrtc(view: &View, trunk: &TrunkId, pop: &PopId) -> bool {
-    view.trunk(trunk).zip(view.pop(pop)).is_some_and(|(trunk, pop)| cannot_read(trunk, pop))
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -155,7 +155,7 @@ fn read(token: &str) -> Option<Claims> {
         return None;
     }
     let claims: Claims = jsonwebtoken::dangerous::insecure_decode_claims(token).ok()?;
-    // Nodes of 0.3.0 ignore `only_app`, and would grant the rest.
+    // A token for one app must not grant anything else.
     let has_other_rights = claims.role.is_some() || !claims.dial.is_empty();
     (claims.app.is_none() || !has_other_rights).then_some(claims)
 }

@@ -23,7 +23,6 @@ const PIECE_BYTES: usize = 64 << 10;
 // The fields of `WatchResponse`.
 const SNAPSHOT: u32 = 1;
 const CLUSTER_ID: u32 = 4;
-const HAS_HELD_NUMBERS: u32 = 5;
 /// No `WatchResponse` has this field, so every release reads past it.
 const RELEASE: u32 = 1_000;
 // The fields of `SnapshotPart`.
@@ -100,12 +99,6 @@ impl View {
         if !self.from_other_release {
             write_field(RELEASE, env!("CARGO_PKG_VERSION").into())?;
         }
-        if self.has_held_numbers {
-            let mut field = Vec::new();
-            encoding::bool::encode(HAS_HELD_NUMBERS, &true, &mut field);
-            hash.update(&field);
-            output.write_all(&field)?;
-        }
         let checksum = CopyChecksum(hash.finalize().into());
         output.seek(SeekFrom::Start(MARK.len() as u64))?;
         output.write_all(&checksum.0)?;
@@ -119,7 +112,6 @@ impl View {
         let mut view = Self { from_other_release: true, ..Self::default() };
         let mut has_snapshot = false;
         while let Some((tag, value)) = read_field(&mut copy)? {
-            view.has_held_numbers |= matches!((tag, &value), (HAS_HELD_NUMBERS, Value::Integer(1)));
             let Value::Length(length) = value else { continue };
             if tag == SNAPSHOT {
                 view.read_snapshot(&mut copy.by_ref().take(length))?;
@@ -252,7 +244,7 @@ mod tests {
         WatchResponse { cluster_id: "c".into(), kind, has_held_numbers: false }
     }
 
-    /// Releases up to 0.2.0 encode and decode a copy as one message.
+    /// Releases up to 0.2.0 wrote a copy as one message.
     #[test]
     fn a_copy_of_many_pieces_is_the_message_that_older_releases_read() {
         let message = snapshot(10_000);

@@ -72,8 +72,6 @@ pub struct View {
     prices: Prices,
     numbers: numbers::Numbers,
     held: held::HeldNumbers,
-    /// The snapshot came from a control node that sends held numbers.
-    has_held_numbers: bool,
     codes: codes::DeclaredCodes,
     programs: programs::Programs,
     screenings: screenings::Screenings,
@@ -323,16 +321,6 @@ impl View {
         number.digits().parse().is_ok_and(|digits| self.held.contains(digits))
     }
 
-    /// Returns whether the view follows control nodes that send held numbers. Events of any other node do not
-    /// fit it.
-    pub fn has_held_numbers(&self) -> bool {
-        self.has_held_numbers
-    }
-
-    pub fn set_has_held_numbers(&mut self, has_held_numbers: bool) {
-        self.has_held_numbers = has_held_numbers;
-    }
-
     /// Returns a number that takes calls, by `+` and digits.
     pub fn number(&self, e164: &str) -> Option<&Assignment> {
         self.numbers.get(e164)
@@ -432,7 +420,6 @@ mod tests {
         assert!(view.revoked().covers("pop/sin1", 8));
         let range = proto::control::NumberRange { first: 4_930_123_000, last: 4_930_123_999 };
         view.apply(event(8, 9, vec![put(ResourceKind::HeldNumbers(range))])).unwrap();
-        view.set_has_held_numbers(true);
         let bytes = view.encode();
         assert_eq!(View::decode(&bytes).unwrap(), view);
         assert_eq!(View::decode(b"something else"), Err(DiskError::Mark));

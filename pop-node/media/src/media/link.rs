@@ -57,7 +57,7 @@ pub(super) struct Link {
     packing: Packing,
     flush_delay: Duration,
     pub(super) route: Route,
-    /// A peer of version 0.1.0 has none.
+    /// `None` until a connection with the peer was up.
     pub(super) keys: Option<RelayKeys>,
     /// Every direct path takes datagrams of this many bytes, if that is known.
     pub(super) room: Option<usize>,

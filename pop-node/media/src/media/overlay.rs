@@ -56,18 +56,15 @@ impl Media {
     }
 
     /// What goes to a POP or comes from it through a third one is signed with these keys from now on.
-    pub fn handle_relay_keys(&mut self, peer: &PopId, keys: Option<RelayKeys>) {
+    pub fn handle_relay_keys(&mut self, peer: &PopId, keys: RelayKeys) {
         self.link(peer);
         if let Some(link) = self.links.get_mut(peer) {
-            link.keys = keys;
+            link.keys = Some(keys);
         }
     }
 
-    fn sign(&self, peer: &PopId, datagram: Bytes) -> Bytes {
-        match self.links.get(peer).and_then(|link| link.keys.as_ref()) {
-            Some(keys) => keys.sign(&datagram),
-            None => datagram,
-        }
+    fn relay_keys(&self, peer: &PopId) -> Option<&RelayKeys> {
+        self.links.get(peer)?.keys.as_ref()
     }
 
     fn link(&mut self, peer: &PopId) {
@@ -131,11 +128,14 @@ impl Media {
                 PathRole::Primary => &primary,
                 PathRole::Copy => &copy,
             };
-            match to {
-                Some((to, path)) => {
-                    let bytes = if *to == key.0 { bytes } else { self.sign(&key.0, bytes) };
-                    self.send_datagram(to.clone(), *path, bytes);
+            let bytes = match to {
+                Some((to, _)) if *to != key.0 => {
+                    self.relay_keys(&key.0).map(|keys| keys.sign(&bytes))
                 }
+                _ => Some(bytes),
+            };
+            match to.as_ref().zip(bytes) {
+                Some(((to, path), bytes)) => self.send_datagram(to.clone(), *path, bytes),
                 None => self.counters.drop(DropReason::NoPath),
             }
         }
@@ -182,11 +182,9 @@ impl Media {
             }
             Some(Relayed { from, .. }) => {
                 let from = self.tagged(from).ok_or(DropReason::WrongPeer)?;
-                if let Some(keys) = self.links.get(&from).and_then(|link| link.keys.as_ref()) {
-                    let proven = keys.verify(bytes).ok_or(DropReason::ForgedSender)?;
-                    datagram =
-                        Datagram::decode(proven).map_err(|_| DropReason::MalformedDatagram)?;
-                }
+                let proven = self.relay_keys(&from).and_then(|keys| keys.verify(bytes));
+                datagram = Datagram::decode(proven.ok_or(DropReason::ForgedSender)?)
+                    .map_err(|_| DropReason::MalformedDatagram)?;
                 from
             }
         };

@@ -23,11 +23,6 @@ pub struct SequenceEstimate {
 }
 
 impl SequenceEstimate {
-    /// For a stream that began at an unknown number below 2^15, as those of 0.3.0 and older do.
-    pub const fn of_unknown_start(at: Instant) -> Self {
-        Self { sequence: 0x7fff - 2 * MARGIN, at }
-    }
-
     #[allow(clippy::cast_possible_truncation, reason = "sequence numbers wrap at 16 bits")]
     pub fn sequence_at(self, now: Instant) -> u16 {
         self.sequence.wrapping_add((now.since(self.at).as_millis() / PACKET_MS) as u16)
@@ -91,12 +86,5 @@ mod tests {
             estimate.correct(first.sequence.wrapping_add(50 * second), now);
         }
         assert_eq!(estimate, first);
-    }
-
-    #[test]
-    fn a_successor_of_an_older_release_is_never_far_below() {
-        let estimate = SequenceEstimate::of_unknown_start(Instant::from_millis(0));
-        let successor = estimate.after(1).sequence_at(Instant::from_millis(60_000));
-        assert!((0..0x8000).all(|first| distance(first + 3_000, successor) >= -400));
     }
 }

@@ -6,8 +6,7 @@ use serde::Deserialize;
 
 use super::ConfigError;
 
-/// With the value `off`, no sign counts. It is for test meshes that share one busy machine, and their files
-/// with releases that know no `[sickness]`.
+/// With the value `off`, no sign counts. It is for test meshes that share one busy machine.
 const ENV_VAR: &str = "VOXMESH_SICKNESS";
 
 #[derive(Deserialize, Default)]

@@ -1,6 +1,4 @@
 //! The view on disk: a copy that is replaced as a whole, and a journal of the events since.
-//!
-//! Releases up to 0.2.0 read only the copy.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -12,7 +10,7 @@ use pop_core::view::{CopyChecksum, View};
 
 /// Both files hold the passwords of trunks.
 const MODE: u32 = 0o600;
-/// A copy of up to this size has no journal: replacing it is cheap, and keeps it current for older releases.
+/// A copy of up to this size has no journal, because replacing it is cheap.
 pub(super) const SMALL_COPY_BYTES: u64 = 128 << 10;
 
 /// The files `view` and `view.journal` in the data directory.
@@ -62,10 +60,6 @@ impl ViewFile {
                 tracing::warn!(path = %path.display(), %error, "cannot delete an unused configuration cache");
             }
         }
-    }
-
-    pub(super) fn has_journal(&self) -> bool {
-        self.journal.exists()
     }
 
     /// Replaces the copy and drops its journal. A crash leaves the old view or the new one.

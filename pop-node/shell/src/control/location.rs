@@ -38,7 +38,7 @@ pub(super) async fn publish(shared: &Shared, pop: Pop, level: u32, request_id: S
     }
 }
 
-/// Sends nothing below the level: an older node would drop the location and take the rest for a registration.
+/// Sends nothing below the level, which cannot store a location.
 async fn send(channel: Channel, request: RegisterPopRequest, level: u32) -> Result<bool, Status> {
     let list = ListMembersRequest { consistency: ReadConsistency::Local.into(), ..<_>::default() };
     let members = ClusterClient::new(channel.clone()).list_members(list).await?;

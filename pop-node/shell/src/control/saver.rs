@@ -7,7 +7,6 @@ use std::time::Duration;
 use pop_core::view::View;
 use prost::Message as _;
 use proto::control::Event;
-use proto::id::Revision;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{JoinHandle, block_in_place, spawn_blocking};
 use tokio::time::Instant;
@@ -82,17 +81,7 @@ impl Saver {
         }
     }
 
-    /// Leaves the whole view in the copy, where an older release finds it after a rollback.
-    pub(super) async fn finish(&mut self, view: &View) {
-        // The journal comes first, because the process may not wait until a large copy is written.
-        self.flush(view).await;
-        if self.file.has_journal() && view.revision() != Revision(0) {
-            self.note_snapshot();
-            self.flush(view).await;
-        }
-    }
-
-    async fn flush(&mut self, view: &View) {
+    pub(super) async fn flush(&mut self, view: &View) {
         self.wait_for_write().await;
         if self.due.is_some() {
             self.begin_write(view);
@@ -137,6 +126,7 @@ mod tests {
 
     use pop_core::view::ViewUpdate;
     use proto::control::{Change, Resource, Trunk, change, resource};
+    use proto::id::Revision;
 
     use super::*;
     use crate::control::disk::SMALL_COPY_BYTES;
@@ -219,7 +209,7 @@ mod tests {
     async fn a_small_copy_is_replaced_whole() {
         let mut node = Node::with_snapshot(vec![trunk(0)]).await;
         node.save_trunks(1).await;
-        assert!(!node.saver.file.has_journal());
+        assert!(node.metadata("view.journal").is_none());
         assert_eq!(node.saver.file.load(), node.view);
     }
 
@@ -246,7 +236,7 @@ mod tests {
         node.saver.begin_write(&node.view);
         node.add_trunk();
         node.saver.flush(&node.view).await;
-        assert!(node.saver.file.has_journal());
+        assert!(node.metadata("view.journal").is_some());
         assert_eq!(node.saver.file.load(), node.view);
     }
 
@@ -272,21 +262,6 @@ mod tests {
             node.add_trunk();
             node.saver.flush(&node.view).await;
             node.saver.flush(&node.view).await;
-            assert_eq!(node.saver.file.load(), node.view);
-        }
-    }
-
-    #[tokio::test]
-    async fn a_clean_stop_leaves_everything_in_the_copy() {
-        for has_crashed in [false, true] {
-            let mut node = Node::with_trunks(1).await;
-            node.save_trunks(1).await;
-            node.add_trunk();
-            if has_crashed {
-                node.restart();
-            }
-            node.saver.finish(&node.view).await;
-            assert!(!node.saver.file.has_journal());
             assert_eq!(node.saver.file.load(), node.view);
         }
     }

@@ -47,8 +47,6 @@ enum WatchEnd {
     Behind { ours: Revision, theirs: Revision },
     #[error("is at revision {theirs}, older than our revision {ours}")]
     Older { ours: Revision, theirs: Revision },
-    #[error("runs another release than the node that sent our view")]
-    OtherRelease,
     #[error("is no longer watched: the process is ending")]
     Closed,
 }
@@ -103,7 +101,7 @@ impl Watch {
             () = self.follow_all(seed) => {}
             () = stop.notified() => {}
         }
-        self.saver.finish(&self.view).await;
+        self.saver.flush(&self.view).await;
     }
 
     async fn follow_all(&mut self, seed: u64) {
@@ -134,9 +132,7 @@ impl Watch {
             self.partial = None;
             match &left {
                 WatchEnd::Closed => return,
-                WatchEnd::Gap(_) | WatchEnd::Behind { .. } | WatchEnd::OtherRelease => {
-                    self.needs_snapshot = true
-                }
+                WatchEnd::Gap(_) | WatchEnd::Behind { .. } => self.needs_snapshot = true,
                 // This means REVISION_COMPACTED, or another cluster.
                 WatchEnd::Status(status) if status.code() == Code::OutOfRange => {
                     self.needs_snapshot = true
@@ -209,13 +205,9 @@ impl Watch {
     }
 
     async fn take(&mut self, message: WatchResponse) -> Result<(), WatchEnd> {
-        let WatchResponse { kind, cluster_id, has_held_numbers } = message;
+        let WatchResponse { kind, cluster_id, .. } = message;
         match kind {
-            Some(Kind::Snapshot(part)) => self.snapshot(cluster_id, has_held_numbers, part).await,
-            // Otherwise a number that was ported out meanwhile could be refused for good.
-            Some(_) if has_held_numbers != self.view.has_held_numbers() => {
-                Err(WatchEnd::OtherRelease)
-            }
+            Some(Kind::Snapshot(part)) => self.snapshot(cluster_id, part).await,
             Some(Kind::Event(event)) => self.apply(event).await,
             Some(Kind::Progress(progress)) => {
                 let ours = self.view.revision();
@@ -231,12 +223,7 @@ impl Watch {
         }
     }
 
-    async fn snapshot(
-        &mut self,
-        cluster_id: String,
-        has_held_numbers: bool,
-        part: SnapshotPart,
-    ) -> Result<(), WatchEnd> {
+    async fn snapshot(&mut self, cluster_id: String, part: SnapshotPart) -> Result<(), WatchEnd> {
         let view = match self.partial.take() {
             Some(mut view) => {
                 view.extend_snapshot(part.resources);
@@ -250,7 +237,6 @@ impl Watch {
                     revision,
                     resources: part.resources,
                 })?;
-                view.set_has_held_numbers(has_held_numbers);
                 view
             }
         };

@@ -191,12 +191,12 @@ impl Links {
         moment.await.ok()
     }
 
-    /// Returns the best connection with a reachable POP. One of 0.1.0, known by having no keys, keeps no
-    /// copies.
+    /// Returns the best connection with a reachable POP.
     pub(crate) fn connection_for_copies(&self, peer: &PopId) -> Option<quinn::Connection> {
-        let registry = &self.context.registry;
-        registry.relay_keys(peer).filter(|_| !self.known.unseen.borrow().contains(peer))?;
-        let connections = registry.watch(peer);
+        if self.known.unseen.borrow().contains(peer) {
+            return None;
+        }
+        let connections = self.context.registry.watch(peer);
         connections.borrow().preferred().map(|(_, connection)| connection.clone())
     }
 

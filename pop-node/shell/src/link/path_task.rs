@@ -88,7 +88,7 @@ pub(super) struct PathTask {
     listened: Instant,
     /// Routes that did not fit into the queues of the media threads.
     held: BTreeMap<PopId, Route>,
-    keys: BTreeMap<PopTag, Option<RelayKeys>>,
+    keys: BTreeMap<PopTag, RelayKeys>,
     /// The media threads have yet to get the keys of these peers.
     rekeyed: BTreeSet<PopId>,
     /// The round-trip times last sent to the media threads.
@@ -216,9 +216,9 @@ impl PathTask {
     /// Catches up with whatever happened since the last call, in whatever order it was reported.
     fn compare(&mut self, peer: &PopId, now: Instant) {
         let (instance, ids) = self.registry.state(peer);
-        if !ids.is_empty() {
+        if let Some(keys) = self.registry.relay_keys(peer).filter(|_| !ids.is_empty()) {
             self.peers.insert(PopTag::of(peer), peer.clone());
-            self.keys.insert(PopTag::of(peer), self.registry.relay_keys(peer));
+            self.keys.insert(PopTag::of(peer), keys);
             self.rekeyed.insert(peer.clone());
         }
         let (process, known) =
@@ -307,7 +307,7 @@ impl PathTask {
     /// Returns the keys with the far end of a probe, if it goes through a third POP.
     fn find_keys(&self, probe: &[u8], far_end: fn(Relayed) -> PopTag) -> Option<&RelayKeys> {
         let ends = Datagram::decode(probe).ok()?.header.relayed?;
-        self.keys.get(&far_end(ends))?.as_ref()
+        self.keys.get(&far_end(ends))
     }
 
     fn probe(&mut self, peer: &PopId, bytes: &Bytes) -> bool {
@@ -350,7 +350,7 @@ impl PathTask {
 
     fn execute(&mut self) {
         self.rekeyed.retain(|peer| {
-            let keys = self.registry.relay_keys(peer);
+            let Some(keys) = self.registry.relay_keys(peer) else { return false };
             self.media.order(media::Order::RelayKeys(peer.clone(), keys)).is_err()
         });
         for (peer, route) in std::mem::take(&mut self.held) {

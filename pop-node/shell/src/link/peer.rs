@@ -25,8 +25,8 @@ use crate::tls::{IdentityError, identity_of};
 
 /// The first byte of both greetings is the version of what follows.
 const VERSION: u8 = 2;
-/// The child of a POP, which shows that POP's certificate, sends this in place of the version. An older POP
-/// refuses it, and so never takes the child for a new process of its parent.
+/// The child of a POP, which shows that POP's certificate, sends this in place of the version, so that
+/// it is not taken for a new process of its parent.
 const CHILD_VERSION: u8 = VERSION | 0x80;
 /// The dialer sends the version, its upstream, which of ours it dialed (several addresses may lead to one
 /// socket), and its process.
@@ -110,7 +110,7 @@ struct EstablishedLink {
     peer: PopId,
     path: PathId,
     instance: Instance,
-    keys: Option<RelayKeys>,
+    keys: RelayKeys,
     connection: Connection,
 }
 
@@ -132,7 +132,7 @@ pub(super) async fn dial(
                 let connection = linked.connection.clone();
                 tokio::select! {
                     () = serve(&context, linked) => {
-                        // An older POP welcomes a child before it refuses it.
+                        // A child is welcomed before its id is checked, and may be refused after that.
                         if !context.is_child() || since.elapsed() > HANDSHAKE_TIMEOUT {
                             backoff.reset();
                         }
@@ -314,20 +314,17 @@ async fn accept(context: &Context, incoming: Incoming) -> Result<EstablishedLink
     Ok(EstablishedLink { peer, path, instance, keys, connection })
 }
 
-/// Reads the peer's greeting, and the key share behind it. A POP of 0.1.0 sends none and ignores ours.
+/// Reads the peer's greeting, and the key share behind it.
 async fn read_greeting(
     connection: &Connection,
     greeting: &mut [u8],
     ours: KeyShare,
-) -> Result<Option<RelayKeys>, LinkError> {
+) -> Result<RelayKeys, LinkError> {
     let mut stream = connection.accept_uni().await?;
     stream.read_exact(greeting).await?;
     let mut theirs = KeyShare::default();
-    match stream.read_exact(&mut theirs).await {
-        Ok(()) => Ok(Some(RelayKeys::new(ours, theirs))),
-        Err(quinn::ReadExactError::FinishedEarly(0)) => Ok(None),
-        Err(error) => Err(error.into()),
-    }
+    stream.read_exact(&mut theirs).await?;
+    Ok(RelayKeys::new(ours, theirs))
 }
 
 /// Returns the POP of our mesh that the certificate names. TLS has verified the chain.

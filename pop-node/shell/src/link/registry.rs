@@ -51,7 +51,7 @@ impl Registry {
         path: PathId,
         connection: &Connection,
         instance: Instance,
-        keys: Option<RelayKeys>,
+        keys: RelayKeys,
     ) -> Vec<Connection> {
         let mut peers = self.peers();
         let mut old = Vec::new();
@@ -60,7 +60,7 @@ impl Registry {
                 old.extend(std::mem::take(&mut held.paths).into_values());
                 held.instance = instance;
             }
-            held.keys = keys;
+            held.keys = Some(keys);
             old.extend(held.paths.insert(path, connection.clone()));
         });
         old

@@ -75,7 +75,7 @@ pub enum Order {
     /// The POP is another process than before.
     Restarted(PopId),
     /// What a third POP passes on between us and this one is signed with these keys.
-    RelayKeys(PopId, Option<pop_media::overlay::RelayKeys>),
+    RelayKeys(PopId, pop_media::overlay::RelayKeys),
     /// Media for a POP goes this way.
     Route(PopId, Route),
     /// The round-trip time of media to a POP.
@@ -344,7 +344,7 @@ pub fn start_configured(
     let responder = Responder::new()?;
     let fingerprint = responder.fingerprint();
     let kernel = thread_settings.kernel;
-    kernel.iter().try_for_each(|relay| relay.monitor().start())?;
+    kernel.iter().try_for_each(|relay| relay.start_monitor(clock)).map_err(io::Error::other)?;
     let handle = Handle { inlets: inlets.into(), drops: drops.clone(), fingerprint, kernel };
     // The media threads end with their last handle, and this thread with them.
     let inlets = Arc::downgrade(&handle.inlets);

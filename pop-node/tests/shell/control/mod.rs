@@ -234,7 +234,7 @@ fn pop(id: &str) -> wire::Resource {
 }
 
 fn say(kind: Kind) -> wire::WatchResponse {
-    wire::WatchResponse { kind: Some(kind), cluster_id: "c1".to_owned(), has_held_numbers: false }
+    wire::WatchResponse { kind: Some(kind), cluster_id: "c1".to_owned(), has_held_numbers: true }
 }
 
 fn part(revision: u64, pops: &[&str], last: bool) -> wire::WatchResponse {
@@ -330,24 +330,6 @@ async fn a_gap_leads_to_a_snapshot_and_the_copy_is_written() {
     );
     follower.client.shutdown().await;
     assert_eq!(ViewFile::new(mesh.directory.path()).load(), follower.view);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_of_another_release_leads_to_a_snapshot() {
-    for is_new in [false, true] {
-        let mesh = Authority::new("demo");
-        let of = |has_held_numbers, message| wire::WatchResponse { has_held_numbers, ..message };
-        let script = [
-            Ok(vec![of(!is_new, part(5, &["fra1"], true)), of(is_new, event(5, 6, "lost"))]),
-            Ok(vec![of(is_new, part(6, &["iad1"], true)), of(is_new, event(6, 7, "sin1"))]),
-        ];
-        let (address, node) = serve(&mesh, "1", script).await;
-        let mut follower = Follower::start(&mesh, &[address], View::default());
-        follower.until(7).await;
-        assert_eq!(node.asked.lock().unwrap()[1].0, 0);
-        follower.client.shutdown().await;
-        assert_eq!(ViewFile::new(mesh.directory.path()).load().has_held_numbers(), is_new);
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -52,8 +52,8 @@ async fn open_raw(connection: &Connection, number: u32) -> (SendStream, RecvStre
     (send, receive)
 }
 
-/// Ends streams as 0.2.0 does, which stops reading once QUIC has acknowledged its last message.
-async fn close_as_0_2_0(mut streams: Vec<(SendStream, RecvStream)>) {
+/// Ends streams without waiting for more than QUIC's acknowledgement of their last message.
+async fn close_raw(mut streams: Vec<(SendStream, RecvStream)>) {
     for (number, (send, receive)) in (0..).zip(&mut streams) {
         // Stopping first makes sure that the receiver knows of it when the message is acknowledged.
         receive.stop(VarInt::from_u32(1)).unwrap();
@@ -65,27 +65,19 @@ async fn close_as_0_2_0(mut streams: Vec<(SendStream, RecvStream)>) {
     }
 }
 
-async fn send_as_0_2_0(connection: &Connection) {
+async fn send_raw(connection: &Connection) {
     let mut streams = Vec::new();
     for number in 0..BEHIND {
         streams.push(open_raw(connection, number).await);
     }
-    close_as_0_2_0(streams).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_receiver_that_is_behind_reads_what_a_sender_of_0_2_0_left() {
-    let mesh = Authority::new("demo");
-    let (_fra, mut sin, connection) = pair(&mesh).await;
-    send_as_0_2_0(&connection).await;
-    expect_all(&mut sin, BEHIND).await;
+    close_raw(streams).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_receiver_that_is_behind_reads_what_arrived_before_the_connection_ended() {
     let mesh = Authority::new("demo");
     let (fra, mut sin, connection) = pair(&mesh).await;
-    send_as_0_2_0(&connection).await;
+    send_raw(&connection).await;
     fra.links.shutdown().await;
     expect_all(&mut sin, BEHIND).await;
 }
@@ -161,7 +153,7 @@ async fn a_setup_that_was_given_up_does_not_wait_for_a_receiver_that_grants_no_m
 async fn a_sender_learns_that_its_receiver_ended_before_it_read_a_closed_stream() {
     let mesh = Authority::new("demo");
     let (mut fra, sin, connection) = pair(&mesh).await;
-    send_as_0_2_0(&connection).await;
+    send_raw(&connection).await;
     let deadline = tokio::time::Instant::now() + super::WAIT_TIMEOUT;
     while sin.events.capacity() > 0 {
         assert!(tokio::time::Instant::now() < deadline, "the receiver's queue never filled");
@@ -171,7 +163,7 @@ async fn a_sender_learns_that_its_receiver_ended_before_it_read_a_closed_stream(
     let ours = local(&sin.id, BEHIND.into());
     assert_eq!(fra.call().await, (ours.clone(), StreamEvent::Opened));
     // A later stream is acknowledged, so QUIC has delivered ours.
-    close_as_0_2_0(vec![open_raw(&connection, BEHIND).await]).await;
+    close_raw(vec![open_raw(&connection, BEHIND).await]).await;
     sin.links.shutdown().await;
     assert_eq!(next_call(&mut fra).await, (ours, StreamEvent::Failed));
 }

@@ -80,8 +80,8 @@ impl Stage {
         let mut topology = Topology::three_regions(programs);
         topology.control.truncate(1);
         topology.pops.truncate(1);
-        // No process shows the kernel relay's CPU time. Releases up to 0.3.0 refuse its key.
-        topology.kernel_relay = programs != bin_dir()?;
+        // No process shows the kernel relay's CPU time.
+        topology.kernel_relay = false;
         topology.apps.hosts =
             NODES.iter().take(nodes).map(|id| ((*id).into(), "eu".into())).collect();
         let mesh = Mesh::start(&topology).await?;

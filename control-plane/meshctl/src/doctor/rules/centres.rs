@@ -31,8 +31,7 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
         found.extend(own.map(|finding| finding.of_centre(&centre.tenant)));
     }
     if let Some(centres) = &facts.centres {
-        let of_nodes = [missing_socket(&facts.app_nodes), old_nodes(&facts.app_nodes)];
-        found.extend(of_nodes.into_iter().flatten().filter(|_| !centres.is_empty()));
+        found.extend(missing_socket(&facts.app_nodes).filter(|_| !centres.is_empty()));
         found.extend(facts.menu_references.iter().filter_map(|one| dangling(one, centres)));
     }
     found
@@ -44,23 +43,12 @@ pub(in crate::doctor) fn concerns(finding: &Finding, centre: &Centre, facts: &Fa
     finding.centre.as_ref() == Some(&centre.tenant)
         || finding.trunk.as_ref() == Some(&centre.trunk)
         || menus.any(|one| finding.app.as_ref() == Some(&one.app))
-        || ["centre_no_socket", "centre_old_node"].contains(&finding.code)
-}
-
-pub(in crate::doctor) fn old_nodes(nodes: &[AppNode]) -> Option<Finding> {
-    let old = nodes.iter().filter(|node| !node.is_lost && node.is_too_old);
-    let names: Vec<_> = old.map(|node| node.name.as_str()).collect();
-    (!names.is_empty()).then(|| {
-        let sentence =
-            "Some application nodes are too old for queues, so their callers reach no agent.";
-        let finding = Finding::new("centre_old_node", sentence, "Upgrade every application node.");
-        finding.because(format!("nodes: {}", names.join(", ")))
-    })
+        || ["centre_no_socket", "node_too_old"].contains(&finding.code)
 }
 
 pub(in crate::doctor) fn missing_node(centre: &Centre, nodes: &[AppNode]) -> Option<Finding> {
-    let capable = nodes.iter().filter(|node| !node.is_lost && !node.is_too_old);
-    let regions: BTreeSet<_> = capable.map(|node| node.region.as_str()).collect();
+    let running = nodes.iter().filter(|node| !node.is_lost);
+    let regions: BTreeSet<_> = running.map(|node| node.region.as_str()).collect();
     let is_allowed = |region: &&str| {
         centre.regions.is_empty() || centre.regions.iter().any(|name| name == region)
     };
@@ -70,9 +58,9 @@ pub(in crate::doctor) fn missing_node(centre: &Centre, nodes: &[AppNode]) -> Opt
     let sentence =
         "No application node can run the centre's router, so no caller reaches an agent.";
     let fix = match centre.regions.join(" or ").as_str() {
-        "" => "Start an application node of this version.".to_owned(),
+        "" => "Start an application node.".to_owned(),
         names => {
-            format!("Start an application node of this version in {names}, or change regions.")
+            format!("Start an application node in {names}, or change regions.")
         }
     };
     let regions =
@@ -83,13 +71,13 @@ pub(in crate::doctor) fn missing_node(centre: &Centre, nodes: &[AppNode]) -> Opt
 
 pub(in crate::doctor) fn missing_socket(nodes: &[AppNode]) -> Option<Finding> {
     // A node that did not answer may serve it.
-    let mut capable = nodes.iter().filter(|node| !node.is_lost && !node.is_too_old);
-    if capable.any(|node| node.facts.as_ref().is_none_or(|report| report.serves_socket)) {
+    let running = nodes.iter().filter(|node| !node.is_lost);
+    if running.clone().any(|node| node.facts.as_ref().is_none_or(|report| report.serves_socket)) {
         return None;
     }
     let sentence = "No application node serves the centre socket, so agents cannot log in.";
     let fix = "On an application node, set [apps] centre = \"ADDRESS:PORT\", and restart the node.";
-    let running = nodes.iter().filter(|node| !node.is_lost).count();
+    let running = running.count();
     let finding = Finding::new("centre_no_socket", sentence, fix);
     Some(finding.because(format!("running application nodes: {running}")))
 }
@@ -301,11 +289,6 @@ mod tests {
         assert_eq!(after(|_| {}), "");
         assert_eq!(after(|f| f.app_nodes[0].region = "us".into()), "centre_no_node");
         assert_eq!(after(|f| f.app_nodes[0].is_lost = true), "centre_no_node centre_no_socket");
-        assert_eq!(
-            after(|f| f.app_nodes[0].is_too_old = true),
-            "centre_no_node centre_no_socket centre_old_node"
-        );
-        assert_eq!(after(|f| f.app_nodes[1].is_too_old = true), "centre_old_node");
         assert_eq!(after(|f| f.app_nodes[0].facts = Some(<_>::default())), "centre_no_socket");
         assert_eq!(after(|f| f.app_nodes[0].facts = None), "", "it did not answer");
         assert_eq!(after(|f| f.centres.as_mut().unwrap()[0].lacks_grant = true), "centre_no_grant");

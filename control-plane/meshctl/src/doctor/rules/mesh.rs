@@ -7,6 +7,7 @@ use mesh_identity::first::VOTERS_WANTED;
 use crate::api_tokens::Lifetime;
 use crate::doctor::gather::{Facts, Member, Offset};
 use crate::doctor::{bytes, span};
+use crate::versions::{OLDEST_PEER, list_too_old};
 
 const CLOCK_OFF_MS: i64 = 1_000;
 const DAY: i64 = 86_400;
@@ -33,6 +34,7 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
         own.extend(moved(member));
         found.extend(own.into_iter().map(|one| one.at(&member.name)));
     }
+    found.extend(old_nodes(facts));
     found.extend(waiting_learners(facts));
     found.extend(clocks(facts));
     found.extend(facts.api_tokens.iter().filter_map(api_token));
@@ -90,6 +92,17 @@ fn moved(member: &Member) -> Option<Finding> {
     let sentence = "The member list has another address than the control node's configuration, so \
         other hosts may not find it.";
     Some(Finding::new("member_moved", sentence, &fix).because(format!("it runs at {address}")))
+}
+
+fn old_nodes(facts: &Facts) -> Option<Finding> {
+    let members = facts.members.iter().map(|it| (&it.name, &it.version));
+    let pops = facts.pops.iter().filter(|it| !it.is_lost).map(|it| (&it.name, &it.version));
+    let apps = facts.app_nodes.iter().filter(|it| !it.is_lost).map(|it| (&it.name, &it.version));
+    let old = list_too_old(members.chain(pops).chain(apps))?;
+    let sentence =
+        format!("Nodes older than {OLDEST_PEER} are running, which this version cannot work with.");
+    let fix = "Stop them all, install the new version on their hosts, and start them again.";
+    Some(Finding::new("node_too_old", &sentence, fix).because(format!("nodes: {old}")))
 }
 
 /// Reports a mesh that has enough control nodes to survive the loss of one, but not enough voters.

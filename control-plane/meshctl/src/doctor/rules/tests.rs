@@ -198,6 +198,26 @@ fn apps_need_a_running_node_of_any_version() {
 }
 
 #[test]
+fn only_running_nodes_are_too_old() {
+    let mut facts = mesh(json!({}), json!({}));
+    facts.pops[0].version = crate::versions::OLDEST_PEER.into();
+    assert_eq!(codes(&facts), "");
+    facts.pops[1].version = "0.3.0".into();
+    facts.members[0].version = "0.2.0".into();
+    let version = "0.3.0".into();
+    facts.app_nodes.push(AppNode { name: "apps1".into(), version, ..AppNode::default() });
+    assert_eq!(codes(&facts), "node_too_old");
+    assert_eq!(
+        judge(&facts)[0].evidence,
+        ["nodes: control-1 (0.2.0), iad1 (0.3.0), apps1 (0.3.0)"]
+    );
+    facts.members[0].version.clear();
+    facts.pops[1].is_lost = true;
+    facts.app_nodes[0].is_lost = true;
+    assert!(!codes(&facts).contains("node_too_old"));
+}
+
+#[test]
 fn a_warning_about_a_speech_engine_is_a_finding() {
     let lines = r#"
         speech_model {"speech_warnings":["[apps.speech] say has no model"]}

@@ -76,8 +76,7 @@ impl Team {
     /// Returns a client with the request's token. There is no way to get one without.
     pub(super) async fn authenticate(&self, headers: &HeaderMap) -> Result<Mesh, Problem> {
         let mesh = self.with_token(self.token(headers)?)?;
-        // A node of 0.2.0 would ignore the token and apply the gateway's roles. If one node knows the token,
-        // the feature level shows that no member is that old.
+        // The token is checked first, so that a request without a valid one takes no permit.
         let ask = async |channel, request| ApiTokensClient::new(channel).whoami(request).await;
         mesh.failing_fast().call(WhoamiRequest {}, ask).await?.token.ok_or_else(not_logged_in)?;
         Ok(mesh)

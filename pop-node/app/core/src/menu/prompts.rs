@@ -30,7 +30,7 @@ pub fn file_urls(menu: &Menu) -> BTreeSet<Url> {
     all(menu).filter_map(url).collect()
 }
 
-/// Returns the `say` beside this `play`. It is not in the document, so that older nodes can resume the call.
+/// Returns the `say` beside this `play`. It is not part of the saved document.
 pub(crate) fn find_fallback(menu: &Menu, file: &Prompt) -> Option<Phrase> {
     all(menu).filter(|prompt| file_of(prompt).as_ref() == Some(file)).find_map(|prompt| {
         let text = fill(&prompt.say, &[(POSITION, None), (MINUTES, None)]);

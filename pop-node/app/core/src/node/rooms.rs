@@ -10,7 +10,6 @@ use proto::time::{Duration, Instant};
 
 use super::Node;
 use super::half::Half;
-use super::routing::knows_routers;
 use crate::job::Reason;
 use crate::program::{DialStatus, Input};
 
@@ -73,21 +72,20 @@ impl Node {
         let Some(half) = half.filter(|half| half.is_in_room() && half.is_answered()) else {
             return;
         };
-        let Some(owner) = half.owner.as_ref().filter(|_| half.suspended.is_none()) else { return };
+        if half.owner.is_none() || half.suspended.is_some() {
+            return;
+        }
         let node = self.find_room_node(half, now).filter(|node| *node != self.shared.config.id);
-        let obstacle = if !self.shared.view.pop(&owner.peer).is_none_or(knows_routers) {
-            Some("its POP runs a version before 0.3.0")
-        } else {
-            (half.record.saved.moves >= MOVES_MAX).then_some("its node is full or out of reach")
-        };
         let is_outside = half.conference.is_none() && conference_name(half).is_some();
+        let gives_up = is_outside && half.record.saved.moves >= MOVES_MAX;
         self.change(key, now, |half, shared| {
             half.room_check_at = now + CHECK_INTERVAL;
-            match (node, obstacle.filter(|_| is_outside)) {
-                (None, _) => half.arrive_in_room(),
-                (Some(node), None) => half.move_to(&node, shared, now),
-                (Some(_), Some(why)) => {
-                    let why = format!("the call cannot join the <Conference>: {why}");
+            match node {
+                None => half.arrive_in_room(),
+                Some(node) if !gives_up => half.move_to(&node, shared, now),
+                Some(_) => {
+                    let why =
+                        "the call cannot join the <Conference>: its node is full or out of reach";
                     half.note_fault(Reason::Overloaded.because(why), shared);
                     half.arrive_in_room();
                     half.feed(Input::ConferenceEnded(DialStatus::Failed), now);

@@ -6,9 +6,8 @@ use prost::Message as _;
 use proto::call::{CallerCheck, SipAddress};
 use proto::recording::RecordingId;
 
-/// The first byte of a state with a ticket, a conference or a guest. It is no valid tag, so a node of 0.2.0
-/// refuses the call and the owner asks another node.
-const NEEDS_0_3: u8 = 0;
+/// 0.4.0 puts this byte, which is no valid tag, before a state with a ticket, a conference or a guest.
+const PREFIX: u8 = 0;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct SavedCall {
@@ -63,11 +62,7 @@ pub(super) struct SavedCall {
 
 impl SavedCall {
     pub(super) fn read(state: &[u8]) -> Result<Self, prost::DecodeError> {
-        Self::decode(state.strip_prefix(&[NEEDS_0_3]).unwrap_or(state))
-    }
-
-    pub(super) fn write(&self, needs_0_3: bool) -> Vec<u8> {
-        needs_0_3.then_some(NEEDS_0_3).into_iter().chain(self.encode_to_vec()).collect()
+        Self::decode(state.strip_prefix(&[PREFIX]).unwrap_or(state))
     }
 }
 

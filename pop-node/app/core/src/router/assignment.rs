@@ -16,7 +16,7 @@ pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause in a ticket's offers after one without a reply, so that it cannot occupy an agent.
 const NO_REPLY_PAUSE: Duration = Duration::from_secs(10);
 pub(super) const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The key of a ticket's `data`. It is no field of its own, because nodes of 0.3.0 would refuse that.
+/// The key of a ticket's `data`.
 const IS_SILENT: &str = "is_silent";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

@@ -289,7 +289,7 @@ impl RestoredHalf {
         };
         let wish = Media { direction: capsule.wish, ..Media::default() };
         let theirs = Media { direction: session.remote, ..Media::default() };
-        let sequence = read_sequence(session.sequence, capsule.record.as_ref()?, capsule.now_ms)?;
+        let sequence = read_sequence(session.sequence?, capsule.now_ms)?;
         let mut record = read_record(capsule.record?, capsule.now_ms, at)?;
         let program = match capsule.program {
             Some(state) => Some(RestoredProgram::read(*state, &mut record, capsule.now_ms, at)?),
@@ -340,16 +340,9 @@ fn address(text: &str) -> Option<(Transport, SocketAddr)> {
 }
 
 /// Returns the estimate for the sender's time `now_ms`.
-fn read_sequence(sequence: Option<RtpSequence>, record: &RecordState, now_ms: u64) -> Option<u16> {
-    let estimate = match sequence {
-        Some(RtpSequence { number, at_ms }) => {
-            SequenceEstimate { sequence: number.try_into().ok()?, at: Instant::from_millis(at_ms) }
-        }
-        None => {
-            let answered = record.answered_ms.unwrap_or(record.started_ms);
-            SequenceEstimate::of_unknown_start(Instant::from_millis(answered))
-        }
-    };
+fn read_sequence(RtpSequence { number, at_ms }: RtpSequence, now_ms: u64) -> Option<u16> {
+    let estimate =
+        SequenceEstimate { sequence: number.try_into().ok()?, at: Instant::from_millis(at_ms) };
     Some(estimate.sequence_at(Instant::from_millis(now_ms)))
 }
 

@@ -37,7 +37,7 @@ impl Session {
         }
         let follows = turn.resources.view.trunk(&turn.half.leg.trunk).is_none_or(follows_reinvite);
         if !follows && moving.from != turn.resources.config.id && !turn.half.is_test {
-            // A POP that does not know the option may ask. 404 tells it that the peer was not re-INVITEd.
+            // A POP whose view lacks the option may ask. 404 tells it that the peer was not re-INVITEd.
             let status =
                 if moving.is_requested { Status::NOT_FOUND } else { Status::SERVICE_UNAVAILABLE };
             return self.fail_move(EndCause::NotMoved, status, turn);

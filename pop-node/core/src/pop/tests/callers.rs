@@ -174,7 +174,7 @@ fn rfc3323_no_way_to_withhold_and_no_option_shows_the_caller() {
 }
 
 #[test]
-fn an_older_pop_learns_a_withheld_caller_only_in_an_emergency() {
+fn from_names_a_withheld_caller_only_in_an_emergency() {
     let anna = ["+41446681800", "Anna"];
     for (called, privacy, shown) in [
         (CAROL, "Privacy: id", ["", ""]),

@@ -129,15 +129,6 @@ fn a_call_that_was_passed_on_still_ends_if_the_next_guardian_is_lost() {
 }
 
 #[test]
-fn a_guardian_exceeds_its_margin_rather_than_pass_a_local_call_to_0_2_0() {
-    let mut world = mesh(LOCAL, 14, |_, _| {});
-    pop(&mut world, "iad1").resources.config.limits.max_calls = 1;
-    world.declare("sin1", |pop| pop.version = "0.2.0".into());
-    play(&mut world, "dies fra1, lost fra1, wait 2s");
-    assert_eq!((pop(&mut world, "iad1").active_calls(), world.cdrs.len()), (14, 0));
-}
-
-#[test]
 fn emergency_calls_to_a_full_number_ignore_the_margin() {
     let mut world = mesh(LOCAL, 0, |_, _| {});
     pop(&mut world, "iad1").resources.config.limits.max_calls = 1;

@@ -24,44 +24,37 @@ fn three_guardians() -> World {
     world
 }
 
-/// 0.2.0 answers `link_lost` to the decline of a half that it has already taken.
 #[test]
-fn only_not_moved_in_answer_to_a_repeated_decline_ends_the_call() {
-    for (reason, byes) in [("link_lost", 0), ("not_moved", 1)] {
-        let mut world = mesh(LOCAL, 1, |_, _| {});
-        use_up_ports(&mut world, "iad1");
-        play(&mut world, "dies sin1, dies fra1, lost fra1");
-        world.now += Duration::from_secs(2);
-        let now = world.now;
-        let iad1 = pop(&mut world, "iad1");
-        iad1.handle_timeout(now);
-        let repeated = std::iter::from_fn(|| iad1.poll_command()).filter_map(|it| match it {
-            PopCommand::OpenStream { stream } => Some(stream),
-            _ => None,
-        });
-        let repeated: Vec<_> = repeated.collect();
-        assert_eq!(repeated.len(), 2);
-        for stream in repeated {
-            let bye = CallBye { status: 481, reason: reason.to_owned(), ..CallBye::default() };
-            let event = StreamEvent::Message(CallMessage { kind: Some(Kind::Bye(bye)) });
-            iad1.handle_call_stream(stream, event, now);
-        }
-        play(&mut world, "wait 70s");
-        assert_eq!(alice_got(&world, &Method::Bye), byes, "{reason}");
+fn a_bye_in_answer_to_a_repeated_decline_ends_the_call() {
+    let mut world = mesh(LOCAL, 1, |_, _| {});
+    use_up_ports(&mut world, "iad1");
+    play(&mut world, "dies sin1, dies fra1, lost fra1");
+    world.now += Duration::from_secs(2);
+    let now = world.now;
+    let iad1 = pop(&mut world, "iad1");
+    iad1.handle_timeout(now);
+    let repeated = std::iter::from_fn(|| iad1.poll_command()).filter_map(|it| match it {
+        PopCommand::OpenStream { stream } => Some(stream),
+        _ => None,
+    });
+    let repeated: Vec<_> = repeated.collect();
+    assert_eq!(repeated.len(), 2);
+    for stream in repeated {
+        let bye = CallBye { status: 481, reason: "not_moved".into(), ..CallBye::default() };
+        let event = StreamEvent::Message(CallMessage { kind: Some(Kind::Bye(bye)) });
+        iad1.handle_call_stream(stream, event, now);
     }
+    play(&mut world, "wait 70s");
+    assert_eq!(alice_got(&world, &Method::Bye), 1);
 }
 
-/// 0.2.0 remembers only one decline, so it might wait for ever for a guardian before it.
 #[test]
-fn a_half_that_is_declined_twice_ends_rather_than_pass_to_0_2_0() {
-    for (version, expected) in [("0.3.0", [1, 0]), ("0.2.0", [0, 1])] {
-        let mut world = three_guardians();
-        use_up_ports(&mut world, "sin1");
-        world.declare("iad1", |pop| pop.version = version.into());
-        play(&mut world, "dies fra1, lost fra1, wait 1s");
-        let got = [Method::Invite, Method::Bye].map(|method| alice_got(&world, &method));
-        assert_eq!(got, expected, "{}", world.trace);
-    }
+fn a_half_that_is_declined_twice_goes_to_the_third_guardian() {
+    let mut world = three_guardians();
+    use_up_ports(&mut world, "sin1");
+    play(&mut world, "dies fra1, lost fra1, wait 1s");
+    let got = [Method::Invite, Method::Bye].map(|method| alice_got(&world, &method));
+    assert_eq!(got, [1, 0], "{}", world.trace);
 }
 
 #[test]

@@ -156,13 +156,6 @@ fn the_next_pop_registers_and_removes_the_binding_of_the_one_before() {
 }
 
 #[test]
-fn a_pop_that_is_too_old_to_register_is_passed_over() {
-    let mut story = begin("");
-    story.0.declare("sin1", |pop| pop.version = "0.1.0".to_owned());
-    story.play("wait 3s").sees("fra1 -> grace: REGISTER");
-}
-
-#[test]
 fn calls_leave_by_the_pop_and_the_server_of_the_registration() {
     let mut story = begin("");
     story.registrar_says(200, "").play("alice calls +34911234567 pcmu | wait 50ms");

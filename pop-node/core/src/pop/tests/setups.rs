@@ -63,14 +63,13 @@ fn only_of_the_mesh_for_our_trunks_and_while_there_is_room() {
     assert_eq!(ask("fra1", "carol", 1), refused("overload"));
 }
 
-/// An older POP does not say whether it has another way, and would not come back to this one.
 #[test]
-fn a_trunk_that_is_down_is_tried_for_an_older_pop() {
+fn a_trunk_that_is_down_is_tried_for_a_call_without_an_alternative() {
     let mut story = super::failover::Story::new("carol", "health.interval_seconds=1");
     let world = &mut story.play("wait 10s").0;
-    let newer = CallSetup { has_alternative: true, ..setup("carol", 1) };
+    let with_other = CallSetup { has_alternative: true, ..setup("carol", 1) };
     assert!(
-        matches!(verdict(world, 1, "fra1", newer), Kind::Reject(r) if r.reason == "trunk_down")
+        matches!(verdict(world, 1, "fra1", with_other), Kind::Reject(r) if r.reason == "trunk_down")
     );
     assert!(matches!(verdict(world, 2, "fra1", setup("carol", 1)), Kind::Progress(_)));
 }

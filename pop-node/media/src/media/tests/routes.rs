@@ -5,7 +5,7 @@ use proto::overlay::{PathId, PopTag};
 
 use super::mesh::rtp;
 use super::*;
-use crate::overlay::{Hop, RelayKeys, Route};
+use crate::overlay::{Hop, KeyShare, RelayKeys, Route};
 
 fn at_pop(name: &str, seed: u64) -> Media {
     let mut media = media(seed);
@@ -17,6 +17,10 @@ fn direct(lower: u8, higher: u8) -> Hop {
     Hop::direct(PathId::direct(lower, higher).unwrap())
 }
 
+fn share(secret: u8, peer: &str) -> KeyShare {
+    RelayKeys::share(&[secret; 32], &pop(peer))
+}
+
 /// Sets up a call of leg 7 from fra1 to sin1, and iad1 that knows both.
 fn three() -> [Media; 3] {
     let mut pops = [at_pop("fra1", 1), at_pop("iad1", 2), at_pop("sin1", 3)];
@@ -24,6 +28,8 @@ fn three() -> [Media; 3] {
         let leg = open(&mut pops[n], 7, Codec::Pcmu);
         connect(&mut pops[n], leg, stream(peer, 7, 7, Codec::Pcmu));
     }
+    pops[0].handle_relay_keys(&pop("sin1"), RelayKeys::new(share(1, "sin1"), share(3, "fra1")));
+    pops[2].handle_relay_keys(&pop("fra1"), RelayKeys::new(share(3, "fra1"), share(1, "sin1")));
     for (n, peer, path) in [(0, "iad1", 1), (1, "sin1", 2), (1, "fra1", 1), (2, "iad1", 2)] {
         let primary = direct(0, path);
         let route = Route { direct: Some(primary.path), primary, ..Route::default() };
@@ -138,11 +144,7 @@ fn datagrams_grow_with_what_the_paths_take_and_have_a_bound() {
 #[test]
 fn the_pop_between_can_neither_forge_nor_change_what_it_passes_on() {
     let [mut fra, mut iad, mut sin] = three();
-    let share = |secret, peer| RelayKeys::share(&[secret; 32], &pop(peer));
-    let (of_fra, of_sin) = (share(1, "sin1"), share(3, "fra1"));
-    let at_sin = RelayKeys::new(of_sin, of_fra);
-    fra.handle_relay_keys(&pop("sin1"), Some(RelayKeys::new(of_fra, of_sin)));
-    sin.handle_relay_keys(&pop("fra1"), Some(at_sin.clone()));
+    let at_sin = RelayKeys::new(share(3, "fra1"), share(1, "sin1"));
     fra.handle_route(&pop("sin1"), &Route { primary: Hop::via(pop("iad1")), ..Route::default() });
     speak(&mut fra, 1, at(0));
     iad.handle_datagram(&pop("fra1"), &datagrams(&mut fra)[0].2, at(1));
@@ -151,6 +153,10 @@ fn the_pop_between_can_neither_forge_nor_change_what_it_passes_on() {
     let mut changed = signed.to_vec();
     changed[100] ^= 1;
     let with_its_own_shares = RelayKeys::new(share(1, "iad1"), share(3, "iad1")).sign(bare);
+    let mut without_keys = at_pop("sin1", 5);
+    without_keys.handle_route(&pop("fra1"), &Route::default());
+    without_keys.handle_datagram(&pop("iad1"), bare, at(2));
+    assert_eq!(without_keys.counters().dropped(DropReason::ForgedSender), 1);
     for forged in [bare, &changed, &with_its_own_shares, &at_sin.sign(bare)] {
         sin.handle_datagram(&pop("iad1"), forged, at(2));
     }

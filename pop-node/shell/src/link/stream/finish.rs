@@ -1,7 +1,6 @@
 //! The end of a call stream whose outbox was dropped: the peer confirms its last messages, or it fails.
 //!
-//! QUIC's acknowledgement says only that the peer's host has them. A peer of 0.2.0 or older also discards
-//! them if we stop reading before it has greeted us.
+//! QUIC's acknowledgement says only that the peer's host has them.
 
 use std::time::Duration;
 

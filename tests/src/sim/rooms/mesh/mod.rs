@@ -67,7 +67,7 @@ impl Mesh {
             let name = format!("{}{}", pop_id(region), if index < REGIONS { "" } else { "--apps" });
             let id = PopId::new(&name).expect("a valid name");
             let region = format!("region-{region}");
-            let record = Pop { pop_id: name, region, version: "0.3.0".into(), ..Pop::default() };
+            let record = Pop { pop_id: name, region, ..Pop::default() };
             Member { id, record, process: None, is_linked: false, streams: BTreeMap::new() }
         };
         let mut mesh = Self {

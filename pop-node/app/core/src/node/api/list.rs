@@ -255,10 +255,7 @@ impl Page {
     pub(super) fn into_reply(self) -> Reply {
         // A client that looks for its call before placing it again must not miss it.
         if self.lacks_a_node {
-            return Reply::error(
-                503,
-                "an application node is unreachable or too old to list calls; try again in a second",
-            );
+            return Reply::error(503, "an application node is unreachable; try again in a second");
         }
         let mut entries: Vec<Entry> = self.calls.into_values().collect();
         entries.retain(|entry| entry.call.is_some() && Some(entry.position) >= self.oldest);

@@ -31,7 +31,7 @@ use super::shared::Shared;
 use super::types::{ACCOUNTS, Command, Reply, Request};
 use crate::program::Input;
 
-/// A request as forwarded between nodes. It has no tag, because nodes of 0.2.0 know only `Call`.
+/// A request as forwarded between nodes. It has no tag, because 0.4.0 expects this form.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 enum Query {

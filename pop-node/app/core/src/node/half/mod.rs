@@ -249,9 +249,7 @@ impl Half {
     }
 
     fn write_orders(&self) -> CallProgram {
-        let is_challenged = self.program.as_ref().is_some_and(Program::is_challenging);
-        let state = self.record.saved.write(self.is_queued() || self.is_in_room() || is_challenged);
-        CallProgram { state, ..self.orders.clone() }
+        CallProgram { state: self.record.saved.encode_to_vec(), ..self.orders.clone() }
     }
 
     fn carry_out(&mut self, effect: Effect, shared: &mut Shared, now: Instant) {

@@ -23,7 +23,6 @@ use proto::time::Instant;
 use self::gate::refuse_number;
 pub use self::gate::{Directory, SOCKET_MESSAGE_BYTES_MAX, SocketError, SocketGate, SocketMessage};
 use self::links::Link;
-pub(super) use self::placement::knows_routers;
 use self::placement::{Placement, rank_region};
 use self::tenant::Tenant;
 use super::Node;

@@ -72,10 +72,8 @@ impl Placement {
         self.flapping.retain(|id| self.peers.contains_key(id));
         self.returned.retain(|id| self.peers.contains_key(id));
         let mut arrivals = Vec::new();
-        for (id, node) in shared.view.app_nodes().filter(|(id, _)| *id != own) {
-            // An upgraded node may have its links before the view has its new version.
-            let is_in_sight = shared.is_reachable(id) && knows_routers(node);
-            let until = match (self.peers.get(id), is_in_sight) {
+        for (id, _) in shared.view.app_nodes().filter(|(id, _)| *id != own) {
+            let until = match (self.peers.get(id), shared.is_reachable(id)) {
                 (Some(Some(until)), false) => {
                     self.returned.remove(id);
                     self.flapping.remove(id);
@@ -139,7 +137,7 @@ impl Placement {
         let demotions = self.demotions.as_ref().map(|(demotions, _)| demotions);
         let newer = demotions.filter(|demotions| demotions.revision > shared.view.revision().0);
         let ranked = shared.view.app_nodes().filter_map(|(id, node)| {
-            let rank = rank(id, node).filter(|_| knows_routers(node))?;
+            let rank = rank(id, node)?;
             let until = if *id == shared.config.id { now } else { (*self.peers.get(id)?)? };
             let is_new = (now < until && !self.returned.contains(id))
                 || (now < self.new_until && !self.older_nodes.contains(id));
@@ -179,8 +177,4 @@ fn rendezvous_hash(name: &str, node: &PopId) -> u64 {
     bytes.fold(0, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29)
     })
-}
-
-pub(in crate::node) fn knows_routers(node: &Pop) -> bool {
-    !node.version.starts_with("0.1.") && !node.version.starts_with("0.2.")
 }

@@ -375,9 +375,10 @@ fn the_agent_keeps_a_call_that_cannot_be_transferred() {
 }
 
 #[test]
-fn an_older_node_can_decode_a_state_only_without_a_ticket() {
-    let (mut world, line) = World::queued(ENQUEUE);
-    assert!(SavedCall::decode(world.kept(&line).state.as_slice()).is_err());
-    world.order(&line, Order::Refuse { reason: crate::centre::Refusal::Closed });
-    assert!(SavedCall::decode(world.kept(&line).state.as_slice()).is_ok());
+fn a_state_is_read_with_and_without_its_prefix() {
+    let (world, line) = World::queued(ENQUEUE);
+    let state = world.kept(&line).state.clone();
+    let prefixed = [&[0], state.as_slice()].concat();
+    assert_eq!(SavedCall::read(&prefixed).unwrap().encode_to_vec(), state);
+    assert_eq!(SavedCall::read(&state).unwrap().encode_to_vec(), state);
 }

@@ -58,12 +58,8 @@ struct Mesh {
 impl Mesh {
     /// Starts three nodes at once, with a centre of "acme".
     fn new(regions: &[&str]) -> Self {
-        let member = |n: usize| Pop {
-            pop_id: NODES[n].into(),
-            region: REGIONS[n].into(),
-            version: "0.3.0".into(),
-            ..Pop::default()
-        };
+        let member =
+            |n: usize| Pop { pop_id: NODES[n].into(), region: REGIONS[n].into(), ..Pop::default() };
         let mut mesh = Self {
             nodes: World::new().nodes,
             members: [0, 1, 2].map(member),
@@ -328,23 +324,6 @@ fn a_restarted_node_uses_the_router_of_the_others_until_it_counts() {
 }
 
 #[test]
-fn an_upgraded_node_is_on_probation_even_if_its_links_come_before_its_version() {
-    let mut mesh = Mesh::new(&REGIONS);
-    mesh.members[0].version = "0.2.0".into();
-    mesh.publish();
-    mesh.enqueue_everywhere();
-    mesh.wait(20_000);
-    mesh.restart(0);
-    mesh.members[0].version = "0.3.0".into();
-    mesh.publish();
-    mesh.enqueue(0);
-    mesh.wait(9_000);
-    assert_eq!(mesh.routers(), [Some(1); 3]);
-    mesh.wait(1_250);
-    assert_eq!(mesh.routers(), [Some(0); 3]);
-}
-
-#[test]
 fn nodes_that_lose_only_the_control_plane_use_the_router_of_the_others() {
     for (stale, router) in [(vec![0], 1), (vec![0, 1], 2)] {
         let mut mesh = Mesh::new(&REGIONS);
@@ -385,7 +364,7 @@ fn a_node_that_expired_in_a_partition_changes_its_router_only_once_after_it() {
 }
 
 #[test]
-fn cordoned_and_expired_nodes_come_last_and_old_ones_never() {
+fn cordoned_and_expired_nodes_come_last() {
     let mut mesh = Mesh::new(&REGIONS);
     mesh.enqueue_everywhere();
     let mut change = |n: usize, edit: fn(&mut Pop)| {
@@ -396,7 +375,6 @@ fn cordoned_and_expired_nodes_come_last_and_old_ones_never() {
     };
     assert_eq!(change(0, |node| node.cordoned = true), [Some(1); 3]);
     assert_eq!(change(1, |node| node.expired = true), [Some(2); 3]);
-    assert_eq!(change(2, |node| node.version = "0.2.0".into()), [Some(0); 3]);
 }
 
 #[test]
