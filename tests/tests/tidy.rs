@@ -85,21 +85,27 @@ const TEXT: &[&str] = &[
 #[test]
 fn nothing_is_unfinished() {
     // In pieces, so that this file does not find itself.
-    let marks: Vec<String> = [
-        ("todo", "!("),
-        ("unimplemented", "!("),
-        ("#[ig", "nore"),
-        ("FIX", "ME"),
-        ("XX", "X:"),
-        ("TO", "DO:"),
-    ]
-    .iter()
-    .map(|(a, b)| format!("{a}{b}"))
-    .collect();
+    let marks: Vec<String> =
+        [("todo", "!("), ("unimplemented", "!("), ("FIX", "ME"), ("XX", "X:"), ("TO", "DO:")]
+            .iter()
+            .map(|(a, b)| format!("{a}{b}"))
+            .collect();
     complain(
         "unfinished",
         lines_where(&sources(&[".rs"]), |_, line| marks.iter().any(|m| line.contains(m))),
     );
+}
+
+/// `cargo test` leaves these out, and `tests/run full` or `tests/run long` runs them.
+#[test]
+fn an_ignored_test_gives_its_reason() {
+    let reasons = ["needs ", "long: ", "measures time"];
+    let bad = lines_where(&sources(&[".rs"]), |_, line| {
+        line.trim_start().strip_prefix("#[ignore").is_some_and(|rest| {
+            !reasons.iter().any(|reason| rest.starts_with(&format!(" = \"{reason}")))
+        })
+    });
+    complain(&format!("begin the reason with one of {reasons:?}"), bad);
 }
 
 #[test]
@@ -220,11 +226,12 @@ fn is_metric(name: &str) -> bool {
     name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
 }
 
-/// The README's and the CI's test command are one.
 #[test]
 fn ci_runs_the_readmes_command() {
     let ci = fs::read_to_string(tests::root().join(".ci/run")).expect(".ci/run");
-    assert!(ci.lines().any(|line| line == "exec tests/run"));
+    let runs: Vec<_> = ci.lines().filter(|line| !line.starts_with('#')).collect();
+    let runs = runs.iter().filter_map(|line| line.split_once("tests/run"));
+    assert_eq!(Vec::from_iter(runs.map(|(_, rest)| rest)), [" || code=1", " rest || code=1"]);
 }
 
 /// Workspace members inherit the lints; a crate without the line would be unchecked.

@@ -141,6 +141,7 @@ fn desk_on_sqlite_takes_a_script_and_gives_all_its_fields() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn desk_on_postgres_takes_a_script_and_gives_all_its_fields() {
     replay("0.3.0", &["desk", "postgres"], fields_lost);
 }
@@ -151,6 +152,7 @@ fn desks_sqlite_database_and_files_open_whole() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn desks_postgres_database_and_files_open_whole() {
     replay("0.3.0", &["desk-open", "postgres"], values_lost);
 }
