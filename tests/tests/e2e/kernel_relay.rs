@@ -13,8 +13,11 @@ use tests::scene::{FRA, IAD, SOON, Scene};
 
 use crate::machine::run_apart;
 
-/// Longer than a lease, and than the POP takes to notice a new route.
-const SETTLING: Duration = Duration::from_millis(400);
+/// Twice the lease of the kernel relay.
+const LEASE_OVER: Duration = Duration::from_millis(400);
+const PACKET_INTERVAL: Duration = Duration::from_millis(20);
+/// The POP needs a turn on a core to follow a change. If it misses one, 60 packets are lost.
+const LOST_MAX: usize = 10;
 
 struct Phone {
     host: Host,
@@ -173,6 +176,69 @@ impl Talk {
         shell("nft delete table inet t").map(drop)
     }
 
+    /// Waits until the host's own packets reach the callee.
+    async fn wait_for_network(&self) -> Result<()> {
+        let callee = self.callee.socket.local_addr()?.ip();
+        let receiver = self.callee.host.in_network(|| Ok(UdpSocket::bind((callee, 0))?))?;
+        receiver.set_read_timeout(Some(PACKET_INTERVAL))?;
+        let sender = UdpSocket::bind((address(callee.is_ipv6(), 1, 1)?, 0))?;
+        eventually("the host reaches the callee", SOON, async || {
+            let sent = sender.send_to(b"probe", receiver.local_addr()?);
+            Ok(sent.and_then(|_| receiver.recv(&mut [0; 8])).ok().map(drop))
+        })
+        .await
+    }
+
+    /// Changes the way to the callee, for which the caller's host is a second router.
+    async fn expect_to_follow_the_network(&mut self) -> Result<()> {
+        let callee = self.callee.socket.local_addr()?.ip();
+        let is_v6 = callee.is_ipv6();
+        let caller = address(is_v6, 1, 2)?;
+        let [here, there] = [address(is_v6, 3, 1)?, address(is_v6, 3, 2)?];
+        let pid = self.callee.host.entrance().swap_remove(1);
+        let no_dad = "sysctl -w net.ipv6.conf.default.accept_dad=0";
+        self.callee.host.run(no_dad)?;
+        self.caller.host.run(&format!(
+            "{no_dad} net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1
+             ip link add other up type veth peer name other netns {pid}
+             ip address add {here} peer {there} dev other"
+        ))?;
+        self.callee.host.run(&format!(
+            "sysctl -w net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.other.rp_filter=0
+             ip link set other up; ip address add {there} peer {here} dev other
+             ip address add {callee} dev lo"
+        ))?;
+        self.caller.host.run(&format!("ip route add {callee} via {there} dev other onlink"))?;
+        shell(
+            "sysctl -w net.ipv6.conf.far.accept_dad=0 net.ipv6.conf.far.keep_addr_on_down=1 \
+               net.ipv4.conf.far.ignore_routes_with_linkdown=1 net.ipv6.conf.far.ignore_routes_with_linkdown=1",
+        )?;
+        let at_callee = format!("nsenter --net --target {pid} ip link set far");
+        let direct = format!("ip link set far up; ip route add {callee} dev far metric 1");
+        for change in [
+            &format!("ip route add {callee} via {caller} metric 2; ip link set far down"),
+            &direct,
+            // IPv4 does not report the route that goes with the link.
+            "ip link set far down",
+            &direct,
+            &format!(
+                "{at_callee} address 02:00:00:00:00:07
+                 ip neighbor replace {callee} lladdr 02:00:00:00:00:07 dev far"
+            ),
+            &format!("{at_callee} down"),
+        ] {
+            self.pass_sample().await?;
+            shell(change)?;
+            self.wait_for_network().await.context(change.to_owned())?;
+            let mut lost = 0;
+            while self.send(0, PACKET_INTERVAL)?.is_none() {
+                lost += 1;
+                ensure!(lost <= LOST_MAX, "the relay has not followed `{change}`");
+            }
+        }
+        self.expect_kernel().await
+    }
+
     fn count_arriving(&mut self, packets: usize) -> Result<usize> {
         let arrives = |_| Ok(usize::from(self.send(0, Duration::from_millis(5))?.is_some()));
         (0..packets).map(arrives).sum()
@@ -198,25 +264,11 @@ fn a_call_is_relayed_in_the_kernel_and_follows_the_host() {
         talk.expect_firewall("input").await?;
         talk.expect_firewall("output").await?;
 
-        // The callee's host gets its packets by the caller's from now on.
-        talk.pass_sample().await?;
-        let pid = &talk.callee.host.entrance()[1];
-        talk.caller.host.run(&format!(
-            "ip link add other type veth peer name other netns {pid}; ip address add 198.18.3.1/24 dev other
-             ip link set other up; ip route add 198.18.2.2 via 198.18.3.2; sysctl -w net.ipv4.ip_forward=1"
-        ))?;
-        talk.callee.host.run(
-            "ip address add 198.18.3.2/24 dev other; ip link set other up
-             sysctl -w net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.other.rp_filter=0",
-        )?;
-        talk.pass_sample().await?;
-        shell("ip route add 198.18.2.2 via 198.18.1.2; ip link set far down")?;
-        tokio::time::sleep(SETTLING).await;
-        talk.expect_kernel().await?;
+        talk.expect_to_follow_the_network().await?;
 
         talk.pass_sample().await?;
         talk.scene.mesh.signal(&pop, Signal::STOP)?;
-        tokio::time::sleep(SETTLING).await;
+        tokio::time::sleep(LEASE_OVER).await;
         assert_eq!(talk.count_arriving(3)?, 0, "a POP that hangs forwards nothing");
         talk.scene.mesh.signal(&pop, Signal::CONT)?;
 
@@ -224,6 +276,13 @@ fn a_call_is_relayed_in_the_kernel_and_follows_the_host() {
         talk.scene.mesh.kill(&pop)?;
         assert_eq!(talk.count_arriving(20)?, 0, "nor does one that was killed");
         Ok(())
+    });
+}
+
+#[test]
+fn a_call_over_ipv6_follows_the_host() {
+    run_apart("kernel_relay::a_call_over_ipv6_follows_the_host", async {
+        Talk::start(true, Layout::OnePop, ["", ""]).await?.expect_to_follow_the_network().await
     });
 }
 

@@ -9,6 +9,7 @@ pub mod capabilities;
 mod datagram;
 mod monitor;
 mod ring;
+mod routes;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -25,6 +26,7 @@ use aya::{Ebpf, EbpfLoader};
 pub use monitor::Monitor;
 use proto::id::PopId;
 pub(super) use ring::{RECORDS_MAX, Record, Ring};
+use routes::{RouteWatch, Scope};
 pub(super) use table::{Lease, Table};
 
 use crate::clock::Clock;
@@ -114,6 +116,7 @@ impl KernelRelay {
             .map_max_entries("flows", streams)
             .map_max_entries("next_hops", streams)
             .map_max_entries("leases", threads)
+            .map_max_entries("route_changes", Scope::COUNT)
             .map_max_entries("grants", streams)
             .map_max_entries("handlers", HANDLERS.len() as u32 + threads)
             .load(OBJECT)?;
@@ -158,6 +161,11 @@ impl KernelRelay {
 
     pub fn monitor(&self) -> &Arc<Monitor> {
         &self.monitor
+    }
+
+    pub(super) fn start_monitor(&self, clock: Clock) -> Result<()> {
+        let programs = self.programs.lock().unwrap_or_else(PoisonError::into_inner);
+        Ok(self.monitor.start(RouteWatch::open(&programs, clock)?)?)
     }
 
     pub(super) fn open_thread(&self, thread: u8, clock: Clock) -> Result<ThreadMaps> {

@@ -59,7 +59,9 @@ struct key {
 
 // User space writes a flow to start it. From then on only the ingress program does.
 struct flow {
-    u64 stream, arrival;
+    u64 stream, arrival, started;
+    // Indexes of `route_changes`: that of all flows, and that of the destination.
+    u32 scopes[2];
     u32 thread, payload_type, payload_bytes_min, payload_bytes_max, prefix, prefix_mask, clock_multiple;
     u32 payload_type_out, sequence_offset, timestamp_offset, ssrc_out, first_sequence, sent_sequence;
     u32 packets, payload_bytes, timestamp, jitter, transit, least_transit;
@@ -78,7 +80,7 @@ struct next_hop {
 
 // Each media thread renews its own. The times are on the clock of the POP.
 struct lease {
-    u64 clock_offset, until, routes_changed;
+    u64 clock_offset, until;
 };
 
 // So many more packets of a peer may go to a ring buffer. The next one must pass the firewall.
@@ -100,6 +102,8 @@ struct map SECTION("maps") slots = {MAP_HASH, sizeof(struct key), sizeof(u32), 1
 struct map SECTION("maps") flows = {MAP_ARRAY, sizeof(u32), sizeof(struct flow), 1};
 struct map SECTION("maps") next_hops = {MAP_ARRAY, sizeof(u32), sizeof(struct next_hop), 1};
 struct map SECTION("maps") leases = {MAP_ARRAY, sizeof(u32), sizeof(struct lease), 1};
+// When the next hops of a scope may last have changed, on the clock of the POP. routes.rs writes it.
+struct map SECTION("maps") route_changes = {MAP_ARRAY, sizeof(u32), sizeof(u64), 1};
 // The keys have no SSRC.
 struct map SECTION("maps") grants = {MAP_HASH, sizeof(struct key), sizeof(struct grant), 1};
 // Each media thread loads this file again, for a ring buffer and a `voxmesh_enqueue` of its own.
@@ -162,11 +166,17 @@ INLINE u32 check_packet(struct skb *skb, const struct flow *flow, const u32 *udp
     return (long long)(now - flow->arrival) >= PAUSE_MIN_NS ? STOP_PAUSE : RUNNING;
 }
 
-INLINE u32 check_route(struct skb *skb, const struct flow *flow, const struct next_hop *hop, u64 routes_changed) {
+// The packet that taught the next hop was routed after the flow's start.
+INLINE int is_current(const struct flow *flow, const int scope) {
+    const u64 *changed = map_lookup(&route_changes, &flow->scopes[scope]);
+    return changed && flow->started > *changed;
+}
+
+INLINE u32 check_route(struct skb *skb, const struct flow *flow, const struct next_hop *hop) {
     // The stack drops a packet that reaches loopback from another device, because its source is local.
     int is_martian = hop->ifindex == LOOPBACK_IFINDEX && skb->ifindex != LOOPBACK_IFINDEX;
     int has_left = hop->ssrc == flow->ssrc_out && hop->sequence == flow->sent_sequence;
-    return has_left && !is_martian && flow->arrival >= routes_changed ? RUNNING : STOP_ROUTE;
+    return has_left && !is_martian && is_current(flow, 0) && is_current(flow, 1) ? RUNNING : STOP_ROUTE;
 }
 
 // RFC 3550 A.8, with the arithmetic of `Jitter::add`.
@@ -251,7 +261,7 @@ INLINE int relay(struct skb *skb, const int is_v6) {
     u64 now = ktime_get_ns() + lease->clock_offset;
     u32 state = now > lease->until ? STOP_LEASE : check_packet(skb, flow, udp, now, is_v6);
     if (state == RUNNING)
-        state = check_route(skb, flow, hop, lease->routes_changed);
+        state = check_route(skb, flow, hop);
     if (state != RUNNING) {
         flow->state = state;
         return PASS;

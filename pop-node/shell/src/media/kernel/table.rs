@@ -16,6 +16,7 @@ use proto::time::{Duration, Instant};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::Monitor;
+use super::routes::Scope;
 use crate::clock::Clock;
 
 /// It is shorter than any silence after which a POP is fenced.
@@ -27,7 +28,7 @@ const ONLY_IF_NEW: u64 = 1;
 const RUNNING: u32 = 1;
 
 pub(super) type Key = [u8; 40];
-type FlowWords = [u32; 24];
+type FlowWords = [u32; 28];
 
 pub(super) fn open<T: TryFrom<Map, Error = MapError>>(programs: &Ebpf, name: &str) -> Result<T> {
     duplicate(programs.map(name).with_context(|| format!("no map {name}"))?)
@@ -77,6 +78,11 @@ fn encode(flow: &Flow, thread: u32) -> FlowWords {
         (stream >> 32) as u32,
         arrival as u32,
         (arrival >> 32) as u32,
+        // The start, which the kernel does not advance.
+        arrival as u32,
+        (arrival >> 32) as u32,
+        Scope::ALL.0,
+        Scope::of_destination(id.destination.ip()).0,
         thread,
         format.payload_type.into(),
         format.payload_bytes_min.into(),
@@ -180,14 +186,12 @@ impl FlowTable for Table {
 
 /// The permission of a thread's flows to go on, which also gives the programs the time.
 pub(in crate::media) struct Lease {
-    leases: Array<MapData, [u64; 3]>,
+    leases: Array<MapData, [u64; 2]>,
     thread: u32,
     /// From the kernel's clock to ours, in nanoseconds.
     clock_offset: u64,
     renewed: Instant,
     monitor: Arc<Monitor>,
-    /// The monitor's count of route changes, and when it was first seen.
-    routes: (u64, Instant),
 }
 
 impl Lease {
@@ -208,20 +212,16 @@ impl Lease {
             clock_offset: offset().min(offset()).min(offset()).cast_unsigned(),
             renewed: Instant::ZERO,
             monitor,
-            routes: (0, Instant::ZERO),
         })
     }
 
     pub(in crate::media) fn renew(&mut self, now: Instant) {
-        let changes = self.monitor.route_changes();
-        if changes != self.routes.0 {
-            self.routes = (changes, now);
-        } else if now.since(self.renewed) < RENEWAL_INTERVAL {
+        if now.since(self.renewed) < RENEWAL_INTERVAL {
             return;
         }
         self.renewed = now;
         self.monitor.note_streams();
-        let lease = [self.clock_offset, (now + LEASE).as_nanos(), self.routes.1.as_nanos()];
+        let lease = [self.clock_offset, (now + LEASE).as_nanos()];
         // Without it, all packets go to user space.
         let _ = self.leases.set(self.thread, lease, 0);
     }

@@ -1,6 +1,10 @@
 //! The programs in the kernel against [`Flow::relay`], packet by packet (`BPF_PROG_TEST_RUN`). They need root.
 
+use std::fs::File;
+use std::io::Read as _;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::os::fd::AsFd as _;
+use std::process::{Command, Stdio};
 
 use aya::programs::{TestRun as _, TestRunOptions};
 use pop_media::media::offload::{
@@ -178,6 +182,7 @@ impl Bench {
 }
 
 #[test]
+#[ignore = "needs root and BPF"]
 fn the_program_does_what_its_model_does() {
     for is_v6 in [false, true] {
         let mut bench = Bench::new(is_v6);
@@ -224,6 +229,7 @@ fn the_program_does_what_its_model_does() {
 }
 
 #[test]
+#[ignore = "needs root and BPF"]
 fn a_flow_stops_without_a_route_without_a_lease_and_after_a_pause() {
     let mut bench = Bench::new(false);
     bench.send_from_user_space();
@@ -241,7 +247,55 @@ fn a_flow_stops_without_a_route_without_a_lease_and_after_a_pause() {
     assert_eq!(bench.stop_cause(), Some(StopCause::Pause));
 }
 
+/// Moves this thread, and the programs that it starts, into an empty network namespace.
+fn enter_new_network() {
+    let mut command = Command::new("unshare");
+    command.args(["--net", "sh", "-c", "echo; exec cat"]);
+    let mut holder = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    holder.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+    let network = File::open(format!("/proc/{}/ns/net", holder.id())).unwrap();
+    rustix::thread::move_into_link_name_space(network.as_fd(), None).unwrap();
+    holder.wait().unwrap();
+}
+
+fn shell(script: &str) {
+    assert!(Command::new("sh").args(["-ec", script]).status().unwrap().success(), "{script}");
+}
+
 #[test]
+#[ignore = "needs root and BPF"]
+fn a_flow_stops_for_each_change_by_iproute2_that_may_concern_it_and_for_lost_messages() {
+    enter_new_network();
+    shell("ip link set lo up; ip nexthop add id 1 dev lo");
+    let mut benches = [false, true].map(Bench::new);
+    for (change, is_stopped) in [
+        ("ip route add 198.51.100.0/24 dev lo; ip route add 3fff::/32 dev lo", [false, false]),
+        ("ip route add 192.0.2.0/24 dev lo", [true, false]),
+        ("ip route add 2001:db8:3::/48 dev lo", [false, true]),
+        ("ip route add default dev lo", [true, true]),
+        ("ip -4 rule add fwmark 1 table 7", [true, true]),
+        ("ip -6 rule add fwmark 1 table 7", [true, true]),
+        ("ip nexthop replace id 1 blackhole", [true, true]),
+        ("ip address add 203.0.113.1/32 dev lo", [true, true]),
+        ("seq 9999 | sed 's/.*/route add 3fff:1::& dev lo/' | ip -batch -", [true, true]),
+        ("ip link set lo mtu 9000", [true, true]),
+    ] {
+        let watches = benches.each_ref().map(|bench| {
+            RouteWatch::open(&bench.relay.programs.lock().unwrap(), bench.clock).unwrap()
+        });
+        shell(change);
+        for ((bench, mut watch), is_stopped) in benches.iter_mut().zip(watches).zip(is_stopped) {
+            bench.lease.renew(bench.clock.now() + Duration::from_secs(600));
+            bench.restart(1);
+            bench.send_from_user_space();
+            watch.run_for(Duration::ZERO);
+            assert_eq!(bench.stop_cause(), is_stopped.then_some(StopCause::Route), "{change}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs root and BPF"]
 fn other_packets_pass_unchanged_and_do_not_stop_the_flow() {
     for is_v6 in [false, true] {
         let mut bench = Bench::new(is_v6);
@@ -268,6 +322,7 @@ fn other_packets_pass_unchanged_and_do_not_stop_the_flow() {
 }
 
 #[test]
+#[ignore = "needs root and BPF"]
 fn attached_programs_relay_until_their_process_ends_and_the_next_one_replaces_them() {
     for _process in 0..2 {
         let mut bench = Bench::new(false);
@@ -348,6 +403,7 @@ impl Bench {
 }
 
 #[test]
+#[ignore = "needs root and BPF"]
 fn the_ring_buffer_gets_63_packets_of_the_peer_for_each_one_that_has_passed_the_firewall() {
     for is_v6 in [false, true] {
         let mut bench = with_grant(is_v6);
@@ -380,6 +436,7 @@ fn the_ring_buffer_gets_63_packets_of_the_peer_for_each_one_that_has_passed_the_
 }
 
 #[test]
+#[ignore = "needs root and BPF"]
 fn a_full_ring_buffer_leaves_packets_to_the_socket() {
     let mut bench = with_grant(false);
     let has_room = |_: &u64| {
@@ -392,6 +449,7 @@ fn a_full_ring_buffer_leaves_packets_to_the_socket() {
 }
 
 #[test]
+#[ignore = "needs root and BPF"]
 fn the_ring_buffer_refuses_what_a_socket_would() {
     for is_v6 in [false, true] {
         let mut bench = with_grant(is_v6);
