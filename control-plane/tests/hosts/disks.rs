@@ -252,11 +252,9 @@ async fn an_import_is_refused_before_it_fills_the_smallest_disk() {
         String::new()
     })
     .await;
-    eventually("a node with a large disk leads", async || {
-        let _ = control(&cluster, &["transfer-leader", "1"]);
-        cluster.leader_but(3).await
-    })
-    .await;
+    if eventually("a node leads", async || cluster.leader_but(0).await).await == 3 {
+        control(&cluster, &["transfer-leader", "1"]).unwrap();
+    }
     let client = |id| NumbersClient::new(cluster.channel(node(&cluster, id), "anna"));
     let (large, small) = (client(1), client(3));
     let small_follows = async || {

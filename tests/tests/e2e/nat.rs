@@ -6,7 +6,7 @@ use chaos::peers::check_installed;
 use tests::host::Host;
 use tests::unit::Unit;
 
-use crate::units::retry_script;
+use crate::units::{HAS_LEADER, retry_script};
 
 /// Hosts reach each other only at their public addresses, and none reaches its own.
 fn internet() -> Result<Host> {
@@ -94,7 +94,8 @@ fn one_host_grows_to_three_voters_and_outlives_its_control_node() -> Result<()> 
     assert!(file.contains("join = [\"10.0.1.5:7000\"") && !file.contains("auto_promote"), "{file}");
 
     drop(first_control);
-    retry_script(&one, "meshctl trunks put carrier --pop two --host 198.18.0.254", &mut all)?;
+    retry_script(&one, HAS_LEADER, &mut all)?;
+    one.run("meshctl trunks put carrier --pop two --host 198.18.0.254")?;
     retry_script(&two, "grep -r carrier /var/lib/voxmesh/pop", &mut all)
 }
 
@@ -109,21 +110,25 @@ fn a_lone_voter_moves_to_another_address() -> Result<()> {
     let file = "/etc/voxmesh/control-plane.toml";
     let restart = |script: &str, expected: &str| {
         host.run(script)?;
-        retry_script(&host, expected, &mut [start("control-plane", &host)?])
+        let mut control = [start("control-plane", &host)?];
+        retry_script(&host, expected, &mut control).map(|()| control)
     };
     restart("", "meshctl control members list | grep 10.0.1.5:7000")?;
-    restart(
+    let mut control = restart(
         &format!(
             "ip address del 10.0.1.5/24 dev lan; ip address add 10.0.1.6/24 dev lan
              sed -i s/10.0.1.5/10.0.1.6/ {file} .config/voxmesh/meshctl.toml"
         ),
-        "meshctl doctor > found && exit 1
-         grep member_moved found
-         $(grep -o 'meshctl control members set 1 --address 10.0.1.6:7000.*' found)
-         meshctl doctor && meshctl health",
+        &format!("{HAS_LEADER}; meshctl doctor > found && exit 1; grep member_moved found"),
     )?;
+    host.run(
+        "fix=$(grep -o 'meshctl control members set 1 --address 10.0.1.6:7000.*' found); $fix",
+    )?;
+    retry_script(&host, "meshctl doctor && meshctl health", &mut control)?;
+    drop(control);
     restart(
         &format!("sed -i '/^.node.$/a address = \"198.18.0.1:7000\"' {file}"),
         "meshctl control members list | grep 198.18.0.1:7000 && meshctl doctor",
     )
+    .map(drop)
 }

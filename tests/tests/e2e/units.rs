@@ -9,9 +9,12 @@ use tests::host::Host;
 use tests::unit::{Unit, days_later};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// A linearizable read, which needs a leader.
+pub(crate) const HAS_LEADER: &str = "meshctl trunks list";
+const SIGNER_LISTENS: &str = "grep voxmesh-signer/socket /proc/net/unix";
 const CHECK_POP: &str = "pop-node check --config /etc/voxmesh/pop-node.toml";
 
-/// Runs a script until it succeeds; none of `services` may end meanwhile.
+/// Runs a script that changes nothing until it succeeds; none of `services` may end meanwhile.
 pub(crate) fn retry_script(host: &Host, script: &str, services: &mut [Process]) -> Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
@@ -60,9 +63,9 @@ impl Pair {
         self.services.push(Unit::shipped("control-plane")?.on_day(day).start(&self.first)?);
         self.signer = None;
         let mut signer = [Unit::shipped("control-signer")?.on_day(day).start(&self.first)?];
-        retry_script(&self.first, "grep voxmesh-signer/socket /proc/net/unix", &mut signer)?;
+        retry_script(&self.first, SIGNER_LISTENS, &mut signer)?;
         self.signer = signer.into_iter().next();
-        self.meshctl("pops")
+        self.wait_for(HAS_LEADER)
     }
 
     fn start_second(&mut self, unit: &str) -> Result<()> {
@@ -70,13 +73,15 @@ impl Pair {
         Ok(())
     }
 
-    /// Until it succeeds.
+    /// Repeats a meshctl command that only reads until it succeeds.
+    fn wait_for(&mut self, command: &str) -> Result<()> {
+        let command = format!("{} {command}", days_later(self.day));
+        retry_script(&self.first, &command, &mut self.services)
+    }
+
     fn meshctl(&mut self, line: &str) -> Result<()> {
-        retry_script(
-            &self.first,
-            &format!("{} meshctl {line}", days_later(self.day)),
-            &mut self.services,
-        )
+        self.services.iter_mut().try_for_each(Process::check)?;
+        self.first.run(&format!("{} meshctl {line}", days_later(self.day))).map(drop)
     }
 
     /// `PROGRAM join TOKEN`
@@ -93,6 +98,7 @@ impl Pair {
     /// Until the POP has a trunk that is made now, which only the mesh can have told it of.
     fn pop_follows(&mut self) -> Result<()> {
         let trunk = format!("made-on-day-{}", self.day);
+        self.wait_for("meshctl pops | grep ^fra1")?;
         self.meshctl(&format!("trunks put {trunk} --pop fra1 --host 192.0.2.1"))?;
         retry_script(
             &self.second,
@@ -225,7 +231,7 @@ fn check_tests_a_change_beside_the_running_node_and_says_all() -> Result<()> {
     let mut pair = Pair::start()?;
     pair.first.run(&pair.join_line("--pop fra1")?)?;
     pair.services.push(Unit::shipped("pop-node")?.start(&pair.first)?);
-    pair.meshctl("pops | grep serving")?;
+    pair.wait_for("meshctl pops | grep serving")?;
     for (program, ports, wrong) in [
         ("pop-node", "9091/9090", "[limits]\nmax_calls = 0\ntakeover_rate = 0"),
         ("control-plane", "9090/9091", "[storage]\nlog_entries = 3\n[timers]\ntick = \"1ms\""),
@@ -272,15 +278,18 @@ fn a_node_that_shares_user_and_key_goes_on_and_is_separated_as_the_page_says() -
     host.write("/etc/voxmesh/control-plane.toml", config)?;
     host.run("chmod a+r /etc/voxmesh/*.toml /etc/voxmesh/*.pem")?;
     let start = |unit| Unit::shipped(unit)?.start(&host);
-    let write = "meshctl roles bind service/kept viewer; meshctl pki renew";
-    retry_script(&host, write, &mut [start("control-plane")?])?;
+    let mut services = [start("control-plane")?];
+    retry_script(&host, HAS_LEADER, &mut services)?;
+    host.run("meshctl roles bind service/kept viewer; meshctl pki renew")?;
+    drop(services);
 
     let page = include_str!("../../../docs/guides/ca-signer.md");
     let steps = page.split("```").find(|block| block.contains("systemctl stop control-plane"));
     let steps = steps.and_then(|block| block.strip_prefix("shell")).context("no such commands")?;
     host.run(&format!("systemctl() {{ :; }}{steps}"))?;
-    let read = "meshctl roles explain service/kept read trunks; meshctl pki renew";
-    retry_script(&host, read, &mut [start("control-signer")?, start("control-plane")?])?;
+    let mut services = [start("control-signer")?, start("control-plane")?];
+    retry_script(&host, &format!("{SIGNER_LISTENS}; {HAS_LEADER}"), &mut services)?;
+    host.run("meshctl roles explain service/kept read trunks; meshctl pki renew")?;
     assert_eq!(host.run("find /etc/voxmesh /var/lib/voxmesh-* -user voxmesh")?, "");
     Ok(())
 }
@@ -298,7 +307,7 @@ fn a_backup_is_restored_twice_as_the_page_says() -> Result<()> {
     let mut pair = Pair::start()?;
     pair.second.run(&pair.join_line("--pop fra1")?)?;
     pair.start_second("pop-node")?;
-    pair.meshctl("pops | grep serving")?;
+    pair.wait_for("meshctl pops | grep serving")?;
     pair.first.run(&documented("control backup --to backup")?)?;
     for trunk in ["before", "after-first", "after-second"] {
         if trunk != "before" {
@@ -306,6 +315,7 @@ fn a_backup_is_restored_twice_as_the_page_says() -> Result<()> {
             pair.first.run(&documented("control restore")?)?;
             assert_eq!(pair.first.run("find /var/lib/voxmesh-control -user root")?, "");
             pair.services.insert(0, Unit::shipped("control-plane")?.start(&pair.first)?);
+            pair.wait_for(HAS_LEADER)?;
         }
         pair.meshctl(&format!("trunks put {trunk} --pop fra1 --host 192.0.2.1"))?;
         let only_it = format!(

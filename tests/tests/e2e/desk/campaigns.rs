@@ -178,7 +178,10 @@ async fn dial_through_kills(mode: &str) -> Result<()> {
         .await?;
     sleep(Duration::from_secs(4)).await;
     leads.give_up();
-    sleep(Duration::from_millis(300)).await;
+    eventually("the leads have given up", TIMEOUT, async || {
+        Ok(leads.live().is_empty().then_some(()))
+    })
+    .await?;
     let mut rings = BTreeMap::<String, u32>::new();
     for call in calls.into_iter().chain(leads.reports()?) {
         assert_eq!(call.from, LOCAL);

@@ -102,8 +102,9 @@ async fn start_bucket(desk: &mut Desk) -> Result<Process> {
     let arguments = format!("-m moto.server -H 127.0.0.1 -p {port}");
     let arguments = arguments.split(' ').map(Into::into).collect();
     let server = start_in(&desk.dir, "moto", &std::env::var("VOXMESH_S3")?, arguments)?;
-    let create = format!("curl -sf --noproxy '*' -X PUT http://127.0.0.1:{port}/desk");
-    eventually("the bucket exists", TIMEOUT, async || Ok(sh(&create).ok())).await?;
+    let curl = format!("curl -sSf --noproxy '*' http://127.0.0.1:{port}");
+    eventually("moto answers", TIMEOUT, async || Ok(sh(&curl).ok())).await?;
+    sh(&format!("{curl}/desk -X PUT"))?;
     let variables = format!(
         "AWS_ENDPOINT_URL=http://127.0.0.1:{port} AWS_ALLOW_HTTP=true AWS_ACCESS_KEY_ID=desk \
          AWS_SECRET_ACCESS_KEY=secret AWS_DEFAULT_REGION=us-east-1"

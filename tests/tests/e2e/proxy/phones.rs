@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use chaos::peers::check_installed;
 use tokio_tungstenite::tungstenite::WebSocket;
 
@@ -11,11 +11,14 @@ use super::{open_events, start_with_own_certificate, upstream};
 
 pub(super) const CERTBOT_PEM: &str = "/etc/letsencrypt/live/voice.example.com/fullchain.pem";
 
-fn create_trunk(site: &Site) -> Result<()> {
+/// Returns once the POP has the trunk.
+fn create_trunk(site: &mut Site) -> Result<()> {
     let printed =
         site.host.run("meshctl phones create web --browser --signing-key key --pop fra1")?;
     assert!(printed.contains("servers   wss://voice.example.com/sip\n"), "{printed}");
-    Ok(())
+    let revision = printed.split_once("at revision ").and_then(|(_, rest)| rest.lines().next());
+    let revision = revision.context("no revision")?;
+    site.until(&format!("meshctl pops list -o json | jq -e '.[0].view_revision >= {revision}'"))
 }
 
 /// Returns the socket, and the address that `phones list` shows for it.
@@ -28,22 +31,15 @@ fn register(
         format!("meshctl phones tokens create web --signing-key key --user {user} 2>/dev/null");
     let token = site.host.run(&create)?;
     let mut socket = client.websocket("/sip")?;
-    // The POP may not have the trunk yet.
-    for number in 1.. {
-        let request = format!(
-            "REGISTER sip:web SIP/2.0\r\nVia: SIP/2.0/WSS {user}.invalid;branch=z9hG4bK{user}{number}\r\n\
-             Max-Forwards: 70\r\nFrom: <sip:{user}@web>;tag=1\r\nTo: <sip:{user}@web>\r\nCall-ID: {user}\r\n\
-             CSeq: {number} REGISTER\r\nContact: <sip:{user}@{user}.invalid;transport=ws>\r\n\
-             Authorization: Bearer {}\r\nContent-Length: 0\r\n\r\n",
-            token.trim()
-        );
-        let response = exchange(&mut socket, &request)?;
-        if response.starts_with("SIP/2.0 200") {
-            break;
-        }
-        ensure!(number < 20, "{response}");
-        std::thread::sleep(Duration::from_millis(500));
-    }
+    let request = format!(
+        "REGISTER sip:web SIP/2.0\r\nVia: SIP/2.0/WSS {user}.invalid;branch=z9hG4bK{user}\r\n\
+         Max-Forwards: 70\r\nFrom: <sip:{user}@web>;tag=1\r\nTo: <sip:{user}@web>\r\nCall-ID: {user}\r\n\
+         CSeq: 1 REGISTER\r\nContact: <sip:{user}@{user}.invalid;transport=ws>\r\n\
+         Authorization: Bearer {}\r\nContent-Length: 0\r\n\r\n",
+        token.trim()
+    );
+    let response = exchange(&mut socket, &request)?;
+    ensure!(response.starts_with("SIP/2.0 200"), "{response}");
     let list = format!(
         "meshctl phones list -o json | jq -j '.[] | select(.user == \"{user}\") | .address'"
     );
