@@ -10,7 +10,7 @@ use tests::scene::{FRA, IAD, SOON, Scene};
 
 use crate::run;
 
-/// The bar for a clean link, narrow-band.
+/// The least PESQ score that a narrow-band call must have on a clean link.
 const CLEAR: f64 = 4.0;
 
 const OPUS: &[&str] = &["opus/48000/1"];

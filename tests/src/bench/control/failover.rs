@@ -195,7 +195,7 @@ async fn longest_pause(seen: &mut mpsc::UnboundedReceiver<Ack>, at: Instant) -> 
     Ok(longest.max((at + EXIT).saturating_duration_since(last)))
 }
 
-/// One row of the table.
+/// One fault at one round-trip time, which is a row of the results.
 struct Row {
     fault: Fault,
     name: &'static str,
