@@ -48,6 +48,7 @@ pub use self::instance::Desk;
 use self::store::Treatment;
 pub use self::time::{
     DAY, HOUR, MINUTE, SECOND, Timestamp, advance_clock, millis, new_id, now, rfc3339,
+    simulate_clock,
 };
 
 /// The path under which rustfmt understands [`features!`].

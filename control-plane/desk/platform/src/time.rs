@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
+use uuid::{NoContext, Uuid};
 
 pub const SECOND: Duration = Duration::from_secs(1);
 pub const MINUTE: Duration = Duration::from_mins(1);
@@ -108,16 +109,24 @@ pub fn millis(duration: Duration) -> i64 {
 }
 
 thread_local! {
-    static OFFSET: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    /// The next reading of a simulated clock. A scenario and its server share one thread, so others keep their time.
+    static SIMULATED: Cell<Option<Timestamp>> = const { Cell::new(None) };
 }
 
+/// Work on a blocking thread must get the time from its caller, whose clock a test may simulate.
 pub fn now() -> Timestamp {
-    Timestamp::from(jiff::Timestamp::now()) + OFFSET.get()
+    let Some(time) = SIMULATED.get() else { return jiff::Timestamp::now().into() };
+    SIMULATED.set(Some(time + Duration::from_millis(1)));
+    time
 }
 
-/// Moves this thread's clock, for tests. A scenario and its server share one thread, so others keep their time.
+/// Replaces this thread's clock, for tests. Only [`advance_clock`] moves it, and a millisecond for each reading.
+pub fn simulate_clock(start: Timestamp) {
+    SIMULATED.set(Some(start));
+}
+
 pub fn advance_clock(duration: Duration) {
-    OFFSET.set(OFFSET.get() + duration);
+    simulate_clock(now() + duration);
 }
 
 pub fn rfc3339(time: Timestamp) -> String {
@@ -126,7 +135,12 @@ pub fn rfc3339(time: Timestamp) -> String {
 
 /// Ids sort by their time.
 pub fn new_id() -> String {
-    uuid::Uuid::now_v7().to_string()
+    if SIMULATED.get().is_none() {
+        return Uuid::now_v7().to_string();
+    }
+    let time = now().since(Timestamp::EPOCH);
+    Uuid::new_v7(uuid::Timestamp::from_unix(NoContext, time.as_secs(), time.subsec_nanos()))
+        .to_string()
 }
 
 #[cfg(test)]

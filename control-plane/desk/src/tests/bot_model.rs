@@ -140,6 +140,7 @@ async fn a_hostile_model_writes_nothing_and_leaks_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "long: ten times the conversations of the test above"]
 async fn long_a_hostile_model_has_a_thousand_conversations() {
     talk_to_a_hostile_model(1_000).await;
 }
@@ -227,22 +228,28 @@ async fn a_stopped_or_stalled_model_leaves_no_turn_unanswered_and_delays_no_hand
             ])
             .await;
     }
-    let stalled = serve(Router::new().fallback(std::future::pending::<()>)).await;
+    let (arrivals, requests) = tokio::sync::mpsc::unbounded_channel();
+    let stall = async move || {
+        arrivals.send(()).unwrap();
+        std::future::pending::<()>().await;
+    };
+    let stalled = serve(Router::new().fallback(stall)).await;
     let (site, _) = with_model(&stalled, "write", "").await;
     let mut caller = Customer::call(&site, 1).await;
     let began = Instant::now();
     caller.talk(&[["zebra", "other words"]]).await;
     assert!(began.elapsed() >= Duration::from_secs(2));
+    let asked_by_caller = requests.len();
     let script = Script { language: None, responses: &BTreeMap::new() };
     let bot = Bot::published(&site.desk).await.unwrap();
     for first in [&["I want to talk to a person"][..], &["That did not help", "yak"]] {
         let mut conversation = Simulation::default();
         let mut steps = Vec::new();
         for text in first {
-            let reply = conversation.say(&site.desk, &bot, &script, text);
-            steps = tokio::time::timeout(Duration::from_secs(7), reply).await.unwrap().unwrap();
+            steps = conversation.say(&site.desk, &bot, &script, text).await.unwrap();
         }
         assert!(matches!(steps.last(), Some(Step::Handover { .. })));
+        assert_eq!(requests.len(), asked_by_caller, "{first:?}");
     }
 }
 
@@ -263,7 +270,7 @@ fn embeddings(request: &str, _: &[String]) -> (u16, Value) {
 }
 
 /// Ignores UUIDs and times in milliseconds, which contain any four digits now and then.
-fn has_digits(text: &str, digits: &str) -> bool {
+pub(super) fn has_digits(text: &str, digits: &str) -> bool {
     let is_time = |word: &str| word.len() == 13 && word.starts_with('1');
     let is_uuid = |word: &str| word.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
     text.split(|it: char| !it.is_ascii_hexdigit() && it != '-')

@@ -8,7 +8,7 @@ use desk_voice::callbacks::{check, finish};
 use serde_json::json;
 
 use super::router::MockRouter;
-use super::site::{MONDAY, OTHER_PHONE, PHONE, Reply, Site, call, call_id, event};
+use super::site::{MONDAY, OTHER_PHONE, PHONE, Reply, Site, call, call_id, event, wait_until};
 
 on_both!(
     a_second_request_keeps_the_place_and_three_misses_end_it,
@@ -100,9 +100,7 @@ async fn closing_time_takes_waiting_call_backs_from_the_router(site: Site) {
     let closed = router.serve(&site, "").await.desk;
     tokio::spawn(submission::run::<Callbacks>(closed.clone()));
     assert_eq!(router.next("put").await["ticket"], "taken.1");
-    while site.rows("callback").await[0]["is_taken"] == 0 {
-        tokio::task::yield_now().await;
-    }
+    wait_until(async || site.rows("callback").await[0]["is_taken"] != 0).await;
     review(&closed, now()).await.unwrap();
     assert_eq!(router.next("remove").await["ticket"], "waiting.1");
     assert_eq!(site.tickets::<Callbacks>().await, ["taken.1"]);

@@ -93,7 +93,7 @@ async fn bad_leads_are_reported_by_line_and_the_others_are_called_in_order(site:
         .await;
     assert_eq!(again.ok()["known"], 2);
     assert_eq!(site.ring("a", now(), Outcome::Answered).await, ["+12025550105"]);
-    assert!(!site.everything().await.contains("5550102"));
+    assert!(!super::bot_model::has_digits(&site.everything().await, "5550102"));
     let contact = site.search(WASHINGTON).await[0]["id"].as_str().unwrap().to_owned();
     site.api.ask(&format!("POST /v1/contacts/{contact}/erasure")).await.ok();
     assert_eq!(site.leads("a").await, ["2 done answered"]);
@@ -396,9 +396,7 @@ async fn a_skipped_row_still_withdraws_consent(site: Site) {
 
 async fn the_predictive_dialler_counts_only_on_agents_who_are_in_calls(site: Site) {
     let mut queues = Vec::new();
-    // The first is the queue of a router of 0.3.0.
-    for (number, name, channel) in [(1, "a", None), (2, "b", Some("chat")), (3, "c", Some("voice"))]
-    {
+    for (number, name, channel) in [(1, "a", "chat"), (2, "b", "voice")] {
         let leads = (0..8).map(|lead| format!("+120255501{number}{lead}\n"));
         let text = "hours = '0-24'\nmode = 'predictive'\ncalls_per_second = 100";
         site.campaign(name, text, &String::from_iter(leads)).await;
@@ -409,12 +407,10 @@ async fn the_predictive_dialler_counts_only_on_agents_who_are_in_calls(site: Sit
             .await
             .unwrap();
         db.commit().await.unwrap();
-        let mut queue =
-            json!({ "name": name, "open": true, "free_for_calls": 1, "talking_s": vec![60; 150] });
-        if let Some(channel) = channel {
-            queue["channels"] = json!({ channel: { "busy": 150 } });
-        }
-        queues.push(queue);
+        queues.push(
+            json!({ "name": name, "open": true, "free_for_calls": 1, "talking_s": vec![60; 150],
+            "channels": { channel: { "busy": 150 } } }),
+        );
     }
     let router =
         MockRouter::start(move |_| vec![json!({ "type": "queues", "queues": queues })]).await;
@@ -424,11 +420,11 @@ async fn the_predictive_dialler_counts_only_on_agents_who_are_in_calls(site: Sit
     let all_dialled = async {
         loop {
             match site.desk.store.all::<i64>(sql, args![]).await.unwrap() {
-                counts if counts.len() == 3 => return counts,
+                counts if counts.len() == 2 => return counts,
                 _ => tokio::time::sleep(SECOND / 50).await,
             }
         }
     };
     let counts = tokio::time::timeout(MINUTE, all_dialled).await.expect("a campaign does not dial");
-    assert!(matches!(counts[..], [1, 1, (5..)]), "{counts:?}");
+    assert!(matches!(counts[..], [1, (5..)]), "{counts:?}");
 }

@@ -157,7 +157,7 @@ async fn a_pop_cannot_speak_for_a_node_and_a_menu_request_cannot_be_replayed() {
             if event["type"] == "call.ended" {
                 reply.ok();
             } else {
-                reply.refused(401, "require_node_signature");
+                reply.refused(401, "Voxmesh-Signature");
             }
         }
         site.anybody = signed(SECRET, SECOND, &event.to_string());
@@ -167,7 +167,7 @@ async fn a_pop_cannot_speak_for_a_node_and_a_menu_request_cannot_be_replayed() {
     let text = format!("{}/mesh/lookupAccountSidACacmeFrom{PHONE}", plain.url);
     for client in refused(&text) {
         site.anybody = client;
-        site.hook("/mesh/lookup", &[("From", PHONE)]).await.refused(401, "require_node_signature");
+        site.hook("/mesh/lookup", &[("From", PHONE)]).await.refused(401, "Voxmesh-Signature");
     }
     site.anybody = signed(SECRET, SECOND, &text);
     site.hook("/mesh/lookup", &[("From", PHONE)]).await.ok();

@@ -356,6 +356,7 @@ async fn signals_reach_only_those_whom_they_concern(site: Site) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn on_postgres_a_signal_reaches_another_instance_but_none_of_0_3_0() {
     let site = Site::start(true).await;
     let (anna, ben) = start(&site).await;

@@ -7,7 +7,7 @@ use desk_platform::{HOUR, MINUTE, SECOND, advance_clock, now};
 use serde_json::{Value, json};
 
 use super::identity::add_mailbox;
-use super::site::{Client, Reply, Site};
+use super::site::{Client, Reply, Site, wait_until};
 
 on_both!(
     nobody_can_lock_a_colleague_out,
@@ -141,11 +141,7 @@ async fn a_user_sees_and_ends_sessions_and_an_idle_one_ends_by_itself(site: Site
     advance_clock(90 * MINUTE);
     used.get("/v1/me").await;
     let sql = "SELECT id FROM credential WHERE name = 'Laptop' AND used_at > $1";
-    for _ in 0..500 {
-        if !site.desk.store.exists(sql, args![now() - HOUR]).await.unwrap() {
-            tokio::time::sleep(SECOND / 50).await;
-        }
-    }
+    wait_until(async || site.desk.store.exists(sql, args![now() - HOUR]).await.unwrap()).await;
     advance_clock(HOUR);
     used.get("/v1/me").await;
     idle.ask("GET /v1/me").await.refused(401, "NO_IDENTITY");

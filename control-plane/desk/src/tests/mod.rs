@@ -1,14 +1,16 @@
 //! Scenarios against a desk in this process. Each of `on_both!` runs on SQLite and on PostgreSQL.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test may panic")]
 
+/// An attribute before a name applies to its test on SQLite.
 macro_rules! on_both {
-    ($($name:ident),* $(,)?) => {
-        on_both!(@ sqlite false $($name)*);
-        on_both!(@ postgres true $($name)*);
+    ($($(#[$attribute:meta])* $name:ident),* $(,)?) => {
+        on_both!(@ sqlite false $($(#[$attribute])* $name)*);
+        on_both!(@ postgres true $(#[ignore = "needs PostgreSQL"] $name)*);
     };
-    (@ $engine:ident $is_postgres:literal $($name:ident)*) => {
+    (@ $engine:ident $is_postgres:literal $($(#[$attribute:meta])* $name:ident)*) => {
         mod $engine {
             $(#[tokio::test]
+            $(#[$attribute])*
             async fn $name() {
                 Box::pin(super::$name(super::Site::start($is_postgres).await)).await;
             })*
@@ -56,6 +58,7 @@ mod markets;
 mod message_kinds;
 mod mutations;
 mod oauth;
+mod older_instance;
 mod personal_data;
 mod privacy;
 mod prompts;

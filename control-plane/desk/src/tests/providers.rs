@@ -74,8 +74,11 @@ pub(super) struct Text {
 impl Text {
     /// Each is later than the one before.
     pub(super) fn new(text: &str) -> Self {
-        static NEXT: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(1);
-        let number = NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        thread_local! {
+            /// Above the numbers that scenarios choose themselves.
+            static NEXT: std::cell::Cell<u64> = const { std::cell::Cell::new(10_000) };
+        }
+        let number = NEXT.replace(NEXT.get() + 1);
         Self { sender: 1, number, at: now(), text: text.to_owned() }
     }
 
@@ -139,7 +142,8 @@ pub(super) fn messenger(event: &Value) -> Value {
 }
 
 pub(super) fn member_token(key: &str, mut claims: Value) -> String {
-    claims["exp"] = (now() + HOUR).as_secs().into();
+    // The library checks it against the real clock.
+    claims["exp"] = (jsonwebtoken::get_current_timestamp() + HOUR.as_secs()).into();
     let key = jsonwebtoken::EncodingKey::from_secret(key.as_bytes()).unwrap();
     jsonwebtoken::encode(&jsonwebtoken::Header::default(), &claims, &key).unwrap()
 }

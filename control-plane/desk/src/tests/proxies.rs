@@ -3,18 +3,17 @@
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use desk_platform::http::websocket;
 use desk_platform::store::args;
-use desk_platform::{MINUTE, changes, health, now};
+use desk_platform::{changes, health, now};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::providers::{Log, SECRET};
-use super::site::{PHONE, Site, preset};
+use super::site::{PHONE, Site, preset, wait_until};
 
 /// PgBouncer with its defaults, except for its port, its logins and `pool_mode`.
 struct PgBouncer {
@@ -55,16 +54,8 @@ impl Drop for PgBouncer {
     }
 }
 
-async fn wait_until(holds: impl AsyncFn() -> bool) {
-    let wait = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(MINUTE, wait).await.unwrap();
-}
-
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn on_postgres_desk_works_through_pgbouncer_with_its_defaults() {
     let direct = Site::start(true).await;
     let pooler = PgBouncer::start(&direct.desk.config.database[0], "session").await;
@@ -81,6 +72,7 @@ async fn on_postgres_desk_works_through_pgbouncer_with_its_defaults() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn on_postgres_a_pooler_that_loses_prepared_statements_is_named_at_each_start() {
     let direct = Site::start(true).await;
     for mode in ["transaction", "statement"] {

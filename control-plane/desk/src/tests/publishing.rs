@@ -280,8 +280,12 @@ async fn tests_and_the_test_chat_run_flows_without_a_connector(site: Site) {
 async fn unanswered_questions_are_grouped_and_go_with_their_conversation(site: Site) {
     add_articles(&site).await;
     site.channel("chat", "", "bot = true").await;
-    let texts =
-        ["Student discount?", "Zebra crossing", "student discounts please", "When are you open?"];
+    let texts = [
+        "Student discount?",
+        "Zebrafinch crossing",
+        "student discounts please",
+        "When are you open?",
+    ];
     for (sender, text) in (1..).zip(texts) {
         site.deliver("chat", &Text { sender, ..Text::new(text) }, false).await.ok();
         site.run_jobs(now()).await;
@@ -292,7 +296,7 @@ async fn unanswered_questions_are_grouped_and_go_with_their_conversation(site: S
         Value::from_iter(items.iter().map(|it| json!([it["question"], it["count"]])))
     };
     assert_eq!(listed().await, json!([[texts[2], 2], [texts[1], 1]]));
-    assert!(!site.everything().await.contains("Zebra"));
+    assert!(!site.everything().await.contains("Zebrafinch"));
     let (_, administrator) = site.user("admin", json!({ "roles": ["administrator"] })).await;
     administrator.ask("GET /v1/bot/unanswered").await.refused(403, "contacts");
 

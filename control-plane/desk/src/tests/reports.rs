@@ -301,9 +301,6 @@ async fn only_call_backs_that_were_dialled_are_unanswered(site: Site) {
 }
 
 async fn agents_share_one_computation_of_the_day(site: Site) {
-    advance_clock((now().floor(DAY) + DAY + HOUR).since(now()));
-    // The first token may have expired meanwhile.
-    let site = site.sibling(&|text| text).await;
     let (anna, annas_page) = site.user("anna", json!({ "roles": ["agent"] })).await;
     let (bert, berts_page) = site.user("bert", json!({ "roles": ["agent"] })).await;
     let site = site.sibling(&|text| text).await;

@@ -5,8 +5,10 @@ use std::fs::read_to_string;
 use std::path::Path;
 
 use desk_platform::store::args;
-use desk_platform::{MINUTE, SECOND, advance_clock};
+use desk_platform::{MINUTE, advance_clock};
+use futures_util::future::{join_all, select_all};
 use serde_json::json;
+use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 
 use super::providers::{SECRET, Text, accept, member_token, mock};
@@ -200,14 +202,18 @@ async fn a_credential_of_one_channel_or_tenant_opens_no_other(site: Site) {
     }
 }
 
-/// Starts requests that never send their bodies, and returns those that desk keeps waiting for.
-async fn stall(client: &Client, line: &str, count: usize) -> Vec<TcpStream> {
-    let is_waiting = async |_| {
-        let socket = client.open(line, 100_000).await;
-        let answer = tokio::time::timeout(2 * SECOND, socket.peek(&mut [0])).await;
-        answer.is_err().then_some(socket)
-    };
-    futures_util::future::join_all((0..count).map(is_waiting)).await.into_iter().flatten().collect()
+/// Starts a request for each client that never sends its body. Returns the `admitted` ones that desk keeps
+/// waiting for, once it has refused the others.
+async fn stall(clients: &[Client], line: &str, admitted: usize) -> Vec<TcpStream> {
+    let mut sockets = join_all(clients.iter().map(|client| client.open(line, 100_000))).await;
+    while sockets.len() > admitted {
+        let answers = sockets.iter().map(|socket| Box::pin(async { socket.peek(&mut [0]).await }));
+        let (_, index, _) = tokio::time::timeout(MINUTE, select_all(answers)).await.unwrap();
+        let mut status = [0; 12];
+        sockets.swap_remove(index).read_exact(&mut status).await.unwrap();
+        assert_eq!(str::from_utf8(&status), Ok("HTTP/1.1 429"), "{line}");
+    }
+    sockets
 }
 
 async fn slow_senders_block_only_their_own_address_or_route(site: Site) {
@@ -221,14 +227,14 @@ async fn slow_senders_block_only_their_own_address_or_route(site: Site) {
     let send_large = async |number, line| from(number).send_bytes(line, vec![b' '; 100_000]).await;
 
     let upload = "POST /chat/chat/files?id=1&name=a.txt";
-    let _uploads = stall(&from(1), upload, 8).await;
+    let _uploads = stall(&vec![from(1); 8], upload, 2).await;
     send_large(2, upload).await.ok();
-    let _webhooks = stall(&from(1), "POST /channels/api", 64).await;
+    let _webhooks = stall(&vec![from(1); 64], "POST /channels/api", 8).await;
     from(1).send_head("POST /channels/api", 100_000).await.refused(429, "THROTTLED");
     send_large(2, "POST /channels/api").await.refused(401, "BAD_SIGNATURE");
 
-    let crowd = (3..13).map(async |number| stall(&from(number), "POST /channels/api", 8).await);
-    let _crowd = futures_util::future::join_all(crowd).await;
+    let crowd = Vec::from_iter((3..13).flat_map(|number| vec![from(number); 8]));
+    let _crowd = stall(&crowd, "POST /channels/api", 56).await;
     from(2).send_head("POST /channels/api", 100_000).await.refused(429, "THROTTLED");
     send_large(1, "POST /mesh/events").await.refused(401, "BAD_SIGNATURE");
     send_large(1, "POST /auth/password").await.refused(400, "");

@@ -4,7 +4,7 @@ use desk_operations::{backup, privacy};
 use desk_platform::packs::Packs;
 use desk_platform::store::args;
 use desk_platform::{DAY, MINUTE, SECOND, advance_clock, health, now};
-use desk_records::search::{count_in_memory, index_queued, sweep};
+use desk_records::search::{count_in_memory, forget_deleted, index_queued, sweep};
 use desk_voice::transcripts::utterance::{self, Speaker, Utterance};
 use serde_json::{Value, json};
 
@@ -101,7 +101,7 @@ pub(super) async fn plant(
 
 async fn every_kind_of_record_is_found_in_every_language(site: Site) {
     prepare(&site).await;
-    let Planted { contact, conversation, case } = plant(&site, 1, PHONE, "anna", "zither").await;
+    let Planted { contact, conversation, case } = plant(&site, 1, PHONE, "anna", "mandolin").await;
     let texts = [
         "Where is order EX-10400?",
         "我要申请退款",
@@ -140,19 +140,20 @@ async fn every_kind_of_record_is_found_in_every_language(site: Site) {
         ("invoice", "conversation file: [invoice]_77.png"),
         ("renew", "conversation subject: Your [renewal]"),
         ("warehouse", "conversation note: Ask the [warehouse]"),
-        ("broken 10400 zither", "conversation message: My [zither] is [broken]"),
-        ("\"about my zither\"", "call transcript: [About my zither]"),
+        ("broken 10400 mandolin", "conversation message: My [mandolin] is [broken]"),
+        ("\"about my mandolin\"", "call transcript: [About my mandolin]"),
         ("technician", "call note: Wants a [technician]"),
-        ("repair", "case subject: [Repair] the zither"),
+        ("repair", "case subject: [Repair] the mandolin"),
         ("supplier", "case note: [Supplier] informed"),
         ("sn 4471", "case field: [SN]/[4471]"),
         ("Anna Bec", "contact name: [Anna] [Becker]"),
         ("5901", "contact phone: +[493023125901]"),
-        ("owns", "contact note: [Owns] a zither"),
+        ("owns", "contact note: [Owns] a mandolin"),
     ] {
         assert_eq!(find(&site.api, "", query).await, [expected], "{query}");
     }
-    for query in ["", "%", "' OR 1=1 --", "zither violin", "\"zither my\"", "EX-1040", "款退"] {
+    for query in ["", "%", "' OR 1=1 --", "mandolin trombone", "\"mandolin my\"", "EX-1040", "款退"]
+    {
         assert_eq!(find(&site.api, "", query).await, NOTHING, "{query}");
     }
     let found = site.api.get("/v1/search?query=warehouse").await;
@@ -166,8 +167,9 @@ async fn every_kind_of_record_is_found_in_every_language(site: Site) {
     site.api.ask("GET /v1/search?query=a&cursor=x").await.refused(400, "cursor");
     let audited = site.rows("audit").await.into_iter().filter(|row| row["action"] == "search");
     assert_eq!(audited.count(), 26);
+    // Shorter words would turn up in ciphertext now and then.
     let stored = site.everything().await.to_lowercase();
-    assert!(["zither", "violin", "退款"].iter().all(|word| !stored.contains(word)));
+    assert!(["mandolin", "trombone", "退款"].iter().all(|word| !stored.contains(word)));
 }
 
 async fn filters_and_numbers_select_records(site: Site) {
@@ -295,6 +297,16 @@ async fn minors_and_outsourced_agents_keep_their_protections(site: Site) {
 }
 
 async fn an_erased_word_is_gone_on_every_instance_and_after_a_restore(site: Site) {
+    erase_a_word_and_restore(site, "new.sqlite").await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn an_erased_word_is_gone_after_a_restore_to_postgresql() {
+    erase_a_word_and_restore(Site::start(false).await, &new_postgres().await).await;
+}
+
+async fn erase_a_word_and_restore(site: Site, database: &str) {
     prepare(&site).await;
     let second = site.sibling(&|text| text).await;
     let erased = plant(&site, 1, PHONE, "anna", "zither").await;
@@ -313,11 +325,10 @@ async fn an_erased_word_is_gone_on_every_instance_and_after_a_restore(site: Site
     index(&site).await;
     assert_eq!(site.rows("search_queue").await, []);
 
-    let database = if site.is_postgres { "new.sqlite".to_owned() } else { new_postgres().await };
-    let empty = Site::open(site.dir.clone(), &database, &|text| text).await.unwrap();
+    let empty = Site::open(site.dir.clone(), database, &|text| text).await.unwrap();
     backup::restore(&empty.desk, &mut &file[..], false, &mut |_| ()).await.unwrap();
     for instance in [&site, &second, &empty.sibling(&|text| text).await] {
-        sweep(&instance.desk).await.unwrap();
+        forget_deleted(&instance.desk).await.unwrap();
         assert_eq!(find(&instance.api, "", "zither").await, NOTHING);
         assert_eq!(kinds(&instance.api, "", "violin").await, "call case contact conversation");
         assert_eq!(count_in_memory(&instance.desk), 4);
@@ -365,7 +376,7 @@ async fn finding(site: &Site) -> (health::Level, String) {
     findings.find(|it| it.subject == "search").map(|it| (it.level, it.message)).unwrap()
 }
 
-/// A desk of 0.3.0 writes the same rows, but none into the queue.
+/// 0.3.0 has written the same rows, but none into the queue.
 async fn old_data_and_the_writes_of_an_older_desk_are_indexed(site: Site) {
     prepare(&site).await;
     let old = plant(&site, 1, PHONE, "anna", "zither").await;
@@ -473,6 +484,7 @@ async fn texts_beyond_the_first_page_are_read(site: Site) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn on_postgres_the_indexer_waits_for_no_row_that_an_erasure_holds() {
     let site = Site::start(true).await;
     prepare(&site).await;

@@ -1,8 +1,9 @@
 //! A desk with its own database, its clients, and the mesh's side of the webhooks.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -13,11 +14,12 @@ use axum::http::{HeaderMap, Request};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use desk_platform::config::Config;
-use desk_platform::keys::new_secret;
+use desk_platform::keys::{new_secret, sha256_hex};
 use desk_platform::store::{Store, args, tables};
-use desk_platform::{Desk, SECOND, Timestamp, access, http, jobs, mesh, now, rfc3339};
+use desk_platform::{Desk, MINUTE, SECOND, Timestamp, access, http, jobs, mesh, now, rfc3339};
 use http_body_util::BodyExt as _;
 use mesh_storage::http::signature;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use sqlx::Connection as _;
 use tempfile::TempDir;
@@ -30,6 +32,13 @@ pub(super) const PHONE: &str = "+493023125901";
 pub(super) const OTHER_PHONE: &str = "+12025550123";
 /// 2026-03-02T09:00:00Z.
 pub(super) const MONDAY: Timestamp = Timestamp::from_secs(1_772_442_000);
+/// The start of every scenario: Wednesday, 2027-01-06T15:20:00Z, in the calling hours of Europe and America.
+const START: Timestamp = Timestamp::from_secs(1_799_248_800);
+
+thread_local! {
+    /// How many sites this test has started.
+    static SITES: Cell<u32> = const { Cell::new(0) };
+}
 
 /// Returns a server's URL. It ends with this process, which holds its input.
 fn postgres_server() -> String {
@@ -79,12 +88,44 @@ pub(super) async fn migrated_postgres() -> String {
     copy_postgres(TEMPLATE.get_or_init(migrate).await).await
 }
 
+/// Returns the name of a file in `dir` with desk's schema, which is quicker to copy than to migrate.
+async fn migrated_sqlite(dir: &Path) -> String {
+    static TEMPLATE: OnceCell<Vec<u8>> = OnceCell::const_new();
+    let migrate = async || {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("template.sqlite");
+        drop(Store::open(&[path.display().to_string()]).await.unwrap());
+        assert!(!path.with_extension("sqlite-wal").exists(), "the database is still open");
+        std::fs::read(path).unwrap()
+    };
+    let name = "desk.sqlite";
+    std::fs::write(dir.join(name), TEMPLATE.get_or_init(migrate).await).unwrap();
+    name.to_owned()
+}
+
+/// Keeps commits from waiting for the disk. SQLite refuses this setting within a transaction.
+async fn stop_syncing(store: &Store) {
+    let mut db = store.write().await.unwrap();
+    for sql in ["COMMIT", "PRAGMA synchronous = OFF"] {
+        db.run(sql, args![]).await.unwrap();
+    }
+}
+
 /// Serves until the test ends, and returns the URL.
 pub(super) async fn serve(router: Router) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(mesh_host::http::serve(listener, None, http::LIMITS, router, || ()));
     url
+}
+
+pub(super) async fn wait_until(holds: impl AsyncFn() -> bool) {
+    let wait = async {
+        while !holds().await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(MINUTE, wait).await.unwrap();
 }
 
 #[derive(Debug)]
@@ -205,9 +246,18 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) async fn start(is_postgres: bool) -> Self {
+        let number = SITES.replace(SITES.get() + 1);
+        if number == 0 {
+            desk_platform::simulate_clock(START);
+            // With a scenario for each of many cores, the process exceeds the usual 1,024 files.
+            let maximum = getrlimit(Resource::Nofile).maximum;
+            setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
+        }
         let dir = Arc::new(tempfile::tempdir().unwrap());
         let signing_key = mesh_identity::user_token::SigningKey::generate().unwrap().to_pem();
-        let [master, minors] = [(); 2].map(|()| new_secret().unwrap());
+        // Fixed keys give every run the same hashes, and the same false positives in the search index.
+        let [master, minors] =
+            ["master", "minors"].map(|name| sha256_hex(format!("{name} {number}").as_bytes()));
         for (name, text) in [
             ("master", master),
             ("minors", minors),
@@ -216,7 +266,8 @@ impl Site {
         ] {
             std::fs::write(dir.path().join(name), text).unwrap();
         }
-        let database = if is_postgres { migrated_postgres().await } else { "desk.sqlite".into() };
+        let database =
+            if is_postgres { migrated_postgres().await } else { migrated_sqlite(dir.path()).await };
         Self::open(dir, &database, &|text| text).await.unwrap()
     }
 
@@ -233,6 +284,10 @@ impl Site {
              pops = ['ws://127.0.0.1:1']\ncentre = ['ws://127.0.0.1:1']\n"
         ));
         let desk = crate::open(Config::parse(&text, dir.path())?).await?;
+        let is_postgres = desk.store.postgres_url().is_some();
+        if !is_postgres {
+            stop_syncing(&desk.store).await;
+        }
         let anybody =
             Client { url: serve(crate::server::router(&desk)?).await, headers: Vec::new() };
         let mut db = desk.store.write().await?;
@@ -243,7 +298,7 @@ impl Site {
         let token = access::create_token(&mut db, &desk_platform::new_id(), &scopes, 1).await?;
         db.commit().await?;
         let api = anybody.with("authorization", &format!("Bearer {token}"));
-        Ok(Self { is_postgres: desk.store.postgres_url().is_some(), desk, anybody, api, dir })
+        Ok(Self { desk, anybody, api, dir, is_postgres })
     }
 
     /// Starts a second instance on the same database.

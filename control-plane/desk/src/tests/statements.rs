@@ -37,6 +37,7 @@ fn read_statements(dir: &Path) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgresql_accepts_every_constant_statement() {
     let url = new_postgres().await;
     Store::open(std::slice::from_ref(&url)).await.unwrap();

@@ -1,7 +1,7 @@
 //! The reports of conversations, and what Live reads from the database.
 
 use desk_platform::store::{Cell, args};
-use desk_platform::{DAY, HOUR, MINUTE, SECOND, Timestamp, advance_clock, new_id, now, rfc3339};
+use desk_platform::{DAY, HOUR, MINUTE, SECOND, Timestamp, new_id, now, rfc3339};
 use serde_json::{Value, json};
 
 use super::providers::{Text, accept, mock};
@@ -37,9 +37,6 @@ async fn end_ticket(site: &Site, ticket: &str, result: &str, talk_ms: u32) {
 }
 
 async fn conversations_that_are_taken_and_answered_are_not_abandoned(site: Site) {
-    advance_clock((now().floor(DAY) + DAY + HOUR).since(now()));
-    // The first token may have expired meanwhile.
-    let site = site.sibling(&|text| text).await;
     site.channel("api", &mock(accept).await.0, "").await;
     let (anna, page) = site.user("anna", json!({ "roles": ["agent"] })).await;
     let mut ids = Vec::new();

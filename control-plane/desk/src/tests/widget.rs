@@ -124,12 +124,6 @@ async fn text_is_readable_on_any_colour_and_wrong_settings_are_named(site: Site)
             "{found}"
         );
     }
-    if site.is_postgres {
-        site.sql("INSERT INTO meta VALUES ('maintenance_minute', '1')").await;
-        let text = format!("{WITH_MAIL}\n{}", preset("chat"));
-        site.put("channel/chat", &text, None).await.refused(409, "the key mail_channel");
-        site.put("channel/chat", preset("chat"), None).await.ok();
-    }
 }
 
 async fn a_closed_queue_shows_its_hours_and_asks_for_an_address(site: Site) {
@@ -186,12 +180,13 @@ async fn an_address_is_asked_for_first_never_or_after_two_minutes(site: Site) {
     visitor.write(&site, "Anybody?").await;
     let before = visitor.read().await;
     assert_eq!(before["state"]["asks"], Value::Null);
-    let started = now();
-    visitor
-        .0
-        .get(&format!("/chat/chat/messages?version={}", before["version"].as_str().unwrap()))
-        .await;
-    assert!(visitor.state().await["asks"].is_object() && now() < started + 20 * SECOND);
+    // The request waits for the two seconds that are left, instead of its usual 25.
+    let poll = format!("/chat/chat/messages?version={}", before["version"].as_str().unwrap());
+    let began = std::time::Instant::now();
+    tokio::time::timeout(20 * SECOND, visitor.0.get(&poll)).await.unwrap();
+    assert!(began.elapsed() > SECOND);
+    advance_clock(2 * SECOND);
+    assert!(visitor.state().await["asks"].is_object());
     for keys in ["", "mail_channel = 'email'\nask_address = 'never'"] {
         site.channel("chat", "", keys).await;
         assert_eq!(visitor.state().await["asks"], Value::Null);

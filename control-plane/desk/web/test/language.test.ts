@@ -86,14 +86,16 @@ test("a language whose download fails or hangs gives way to English", async (con
     return [code, fill(catalogue["{0} machines"] ?? "", [1], ENGLISH)];
   };
   assert.deepEqual(await shown(), ["es", "1 contestador"]);
+  const ended = new AbortController();
   for (const load of [
     () => Promise.reject(new Error("offline")),
-    () => setTimeout(50, { catalogue: {} }),
+    () => setTimeout(60_000, { catalogue: {} }, { signal: ended.signal }),
   ]) {
     context.mock.method(LANGUAGES.es ?? {}, "load" as never, load as never);
     assert.deepEqual(await shown(), ["en", "1 machine"]);
     context.mock.restoreAll();
   }
+  ended.abort();
 });
 
 test("each language but English has files of its own, which the pages do not include", () => {

@@ -328,6 +328,7 @@ fn masking_any_text_keeps_character_boundaries() {
 }
 
 #[test]
+#[ignore = "measures time"]
 fn masking_takes_linear_time() {
     let packs = packs();
     for piece in

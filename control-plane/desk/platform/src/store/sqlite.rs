@@ -212,6 +212,8 @@ impl FromSql for Cell {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use crate::store::{Store, args};
 
     const COUNT_SLOWLY: &str = "SELECT COUNT(*) FROM (WITH RECURSIVE n (i) AS \
@@ -221,32 +223,50 @@ mod tests {
         Store::open(&[":memory:".to_owned()]).await.unwrap()
     }
 
-    #[tokio::test]
-    async fn a_slow_query_leaves_the_thread_to_others_and_its_transaction_intact() {
-        let store = open().await;
-        let mut db = store.write().await.unwrap();
-        db.set_meta("mark", "kept").await.unwrap();
-        let mut turns = 0;
-        let count: Option<i64> = tokio::select! {
-            count = db.one(COUNT_SLOWLY, args![1_000_000_i64]) => count.unwrap(),
-            never = async { loop { turns += 1; tokio::task::yield_now().await } } => never,
-        };
-        assert_eq!(count, Some(1_000_000));
-        assert!(turns > 10, "the thread was blocked");
-        assert_eq!(db.meta("mark").await.unwrap().as_deref(), Some("kept"));
+    fn run_with_one_blocking_thread(test: impl Future<Output = ()>) {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().max_blocking_threads(1).build().unwrap().block_on(test);
     }
 
-    #[tokio::test]
-    async fn a_transaction_that_is_cancelled_during_a_write_stores_nothing() {
-        let store = open().await;
-        let mut db = store.write().await.unwrap();
-        let sql = format!("INSERT INTO meta (id, value) VALUES ('mark', ({COUNT_SLOWLY}))");
-        let write = db.run(&sql, args![1_000_000_i64]);
-        tokio::time::timeout(std::time::Duration::from_millis(5), write).await.unwrap_err();
-        drop(db);
-        let mut db = store.write().await.unwrap();
-        assert!(db.meta("schema").await.unwrap().is_some());
-        assert_eq!(db.meta("mark").await.unwrap(), None);
+    /// Keeps statements waiting for that thread until the result is dropped.
+    fn occupy_blocking_thread() -> std::sync::mpsc::Sender<()> {
+        let (hold, released) = std::sync::mpsc::channel();
+        tokio::task::spawn_blocking(move || released.recv());
+        hold
+    }
+
+    #[test]
+    fn a_slow_query_leaves_the_thread_to_others_and_its_transaction_intact() {
+        run_with_one_blocking_thread(async {
+            let store = open().await;
+            let mut db = store.write().await.unwrap();
+            db.set_meta("mark", "kept").await.unwrap();
+            let hold = occupy_blocking_thread();
+            let mut count = Box::pin(db.one::<i64>(COUNT_SLOWLY, args![1_000_000_i64]));
+            assert!(
+                (0..10).all(|_| count.as_mut().now_or_never().is_none()),
+                "the thread was blocked"
+            );
+            drop(hold);
+            assert_eq!(count.await.unwrap(), Some(1_000_000));
+            assert_eq!(db.meta("mark").await.unwrap().as_deref(), Some("kept"));
+        });
+    }
+
+    #[test]
+    fn a_transaction_that_is_cancelled_during_a_write_stores_nothing() {
+        run_with_one_blocking_thread(async {
+            let store = open().await;
+            let mut db = store.write().await.unwrap();
+            let sql = format!("INSERT INTO meta (id, value) VALUES ('mark', ({COUNT_SLOWLY}))");
+            let hold = occupy_blocking_thread();
+            assert!(db.run(&sql, args![1_000_000_i64]).now_or_never().is_none());
+            drop(db);
+            drop(hold);
+            let mut db = store.write().await.unwrap();
+            assert!(db.meta("schema").await.unwrap().is_some());
+            assert_eq!(db.meta("mark").await.unwrap(), None);
+        });
     }
 
     #[tokio::test]

@@ -1,6 +1,7 @@
 //! A table of volumes: each row has the start of an interval and its calls, and may name its queue.
 
 use anyhow::{Result, ensure};
+use desk_platform::Timestamp;
 use desk_platform::error::invalid;
 use desk_platform::words::fold;
 use desk_records::table::values::{Vocabulary, is_placeholder, letters};
@@ -157,6 +158,7 @@ pub(super) fn read(
     table_options: &Options,
     options: &FileOptions,
     zone: &TimeZone,
+    now: Timestamp,
 ) -> Result<HistoryFile> {
     let table = open(bytes, table_options)?;
     let order = options.date_order.or_else(|| find_date_order(&table));
@@ -172,7 +174,7 @@ pub(super) fn read(
         let calls = count
             .and_then(whole_calls)
             .ok_or("its calls are no whole number from 0 to 1,000,000")?;
-        is_in_last_ten_years(at)
+        is_in_last_ten_years(at, now)
             .then_some(Volume { at, calls })
             .ok_or("its time is not in the last ten years")
     };

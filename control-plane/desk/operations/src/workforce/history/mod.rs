@@ -53,8 +53,8 @@ pub(super) fn routes(api: &mut Api) {
     );
 }
 
-fn is_in_last_ten_years(time: Timestamp) -> bool {
-    (now() - 3_660 * DAY..now()).contains(&time)
+fn is_in_last_ten_years(time: Timestamp, now: Timestamp) -> bool {
+    (now - 3_660 * DAY..now).contains(&time)
 }
 
 fn whole_calls(number: f64) -> Option<i64> {
@@ -130,10 +130,11 @@ struct Volumes {
 }
 
 async fn import(cx: Context, QueueName { queue }: QueueName, input: Volumes) -> Result<Done> {
+    let now = now();
     let read = |(index, Item { at, calls }): (usize, Item)| {
         let wrong = |field: &str, why| invalid(&format!("items[{index}].{field}"), why);
         ensure!(
-            is_in_last_ten_years(at),
+            is_in_last_ten_years(at, now),
             wrong("at", "must be Unix milliseconds of the last ten years")
         );
         let calls = whole_calls(calls);
@@ -180,8 +181,9 @@ async fn read_file(
     let zone_name = options.time_zone.as_deref().unwrap_or(&settings.time_zone);
     let zone = proto::hours::time_zone(zone_name).map_err(|why| invalid("", why))?;
     let table_options = options.for_table().with_country(cx).await?;
+    let now = now();
     let read = move || {
-        let mut file = file::read(&bytes, &table_options, &options, &zone)?;
+        let mut file = file::read(&bytes, &table_options, &options, &zone, now)?;
         let length = intervals::find_length(&file.volumes, options.interval_minutes, &zone)?;
         if let Some(minutes) = length.map(|it| it.as_secs() / 60).filter(|minutes| *minutes > 30) {
             file.report.note(format!("each row is spread over {minutes} minutes"));

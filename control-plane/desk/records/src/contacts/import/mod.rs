@@ -125,9 +125,10 @@ impl<'a> Importer<'a> {
     ) -> Result<CheckedFile> {
         upgrade::index_addresses(self.desk).await?;
         let options = options.with_country(self.desk).await?;
+        let now = now();
         let read = move || {
             let sheet = Sheet::open(&bytes, options, Purpose::Person)?;
-            anyhow::Ok(CheckedFile { people: People::read(&sheet, check), sheet, known: 0 })
+            anyhow::Ok(CheckedFile { people: People::read(&sheet, check, now), sheet, known: 0 })
         };
         let mut file = tokio::task::spawn_blocking(read).await??;
         let mut rows = std::mem::take(&mut file.people.rows).into_iter().peekable();

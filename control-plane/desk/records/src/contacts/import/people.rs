@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use anyhow::Result;
+use desk_platform::Timestamp;
 use mesh_numbers::Error;
 
 use super::phones::is_mobile;
@@ -22,12 +23,12 @@ pub struct People {
 }
 
 impl People {
-    pub(super) fn read(sheet: &Sheet, check: RowCheck) -> Self {
+    pub(super) fn read(sheet: &Sheet, check: RowCheck, now: Timestamp) -> Self {
         let mut report = sheet.begin_report();
         let mut refusals = BTreeSet::new();
         let mut rows = Vec::new();
         for record in sheet.records() {
-            let mut row = sheet.read_contact(&record);
+            let mut row = sheet.read_contact(&record, now);
             if row.consent == Consent::Refused {
                 refusals.extend(row.all_readings().cloned());
             }

@@ -2,7 +2,7 @@
 
 use desk_platform::redaction::text::mask_cards_in_field;
 use desk_platform::words::excerpt;
-use desk_platform::{DAY, Timestamp, now};
+use desk_platform::{DAY, Timestamp};
 use jiff::tz::TimeZone;
 use mesh_numbers::{Error, Number};
 
@@ -106,7 +106,7 @@ impl Row {
     }
 
     /// Takes a cell that has no telephone number and no part of a name.
-    pub(super) fn add_cell(&mut self, field: Field, heading: &str, cell: &str) {
+    pub(super) fn add_cell(&mut self, field: Field, heading: &str, cell: &str, now: Timestamp) {
         let list = || {
             let items = cell.split(":::").flat_map(|part| part.split([';', ',', '|', '\n']));
             items.filter(|it| !it.trim().is_empty()).take(CELL_ITEMS_MAX).map(str::to_owned)
@@ -133,7 +133,7 @@ impl Row {
             Field::Vip => self.is_vip = self.read_flag(heading, cell),
             Field::Minor => self.is_minor = self.read_flag(heading, cell),
             Field::Consent => {
-                self.add_consent(heading, cell);
+                self.add_consent(heading, cell, now);
                 self.add_custom(heading, cell);
             }
             Field::CallingCode
@@ -192,13 +192,13 @@ impl Row {
     }
 
     /// The sheet finds refusals, because any column may have one.
-    fn add_consent(&mut self, heading: &str, cell: &str) {
+    fn add_consent(&mut self, heading: &str, cell: &str, now: Timestamp) {
         let days = read_dates(cell)
             .into_iter()
             .filter(|_| is_date_alone(cell))
             .filter_map(|day| TimeZone::UTC.to_timestamp(day.at(0, 0, 0, 0)).ok());
         let days = days.map(Timestamp::from);
-        let past_days = Vec::from_iter(days.filter(|day| *day <= now() + DAY));
+        let past_days = Vec::from_iter(days.filter(|day| *day <= now + DAY));
         match (past_days.as_slice(), read_flag(cell)) {
             ([day], _) => self.consent = Consent::Given(Some(*day)),
             ([], Some(false)) => {}

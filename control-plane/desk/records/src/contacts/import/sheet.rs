@@ -1,6 +1,7 @@
 //! A table of contacts, leads or numbers.
 
 use anyhow::Result;
+use desk_platform::Timestamp;
 use desk_platform::error::invalid;
 use mesh_numbers::{Format, Purpose, is_digits};
 use proto::numbering;
@@ -136,14 +137,14 @@ impl Sheet {
         row
     }
 
-    pub fn read_contact(&self, record: &Record) -> Row {
+    pub fn read_contact(&self, record: &Record, now: Timestamp) -> Row {
         let mut row = self.read_numbers(record);
         let find = |field| self.table.cells(record).find(|(column, _)| column.field == field);
         let [whole, first, last] = [Field::Name, Field::FirstName, Field::LastName]
             .map(|field| find(field).map_or("", |(_, cell)| cell));
         row.set_name(whole, first, last);
         for (column, cell) in self.table.cells(record).filter(|(it, _)| !it.heading.is_empty()) {
-            row.add_cell(column.field, &column.heading, cell);
+            row.add_cell(column.field, &column.heading, cell, now);
         }
         row.limit_lists();
         row.profile.is_vip = row.is_vip.unwrap_or(false);
