@@ -236,9 +236,9 @@ fn three_hosts_upgrade_from_the_newest_releases_packages_under_calls() {
         async {
             let site = Site::boot(3)?;
             site.run(
-            r#"release=${VOXMESH_NEWEST_RELEASE:?}
-            make -C "$release/sources" deb FROM="$release/debug" CARGO_TARGET_DIR=$PWD/old
-            cp "$release/debug/meshctl" old
+            r#"release=${VOXMESH_PREVIOUS:?}
+            make -C "$release/../sources" deb FROM="$release" CARGO_TARGET_DIR=$PWD/old
+            cp "$release/meshctl" old
             old/meshctl init --mesh acme --host pop1,r1,192.0.2.1 --host pop2,r2,192.0.2.2 --host pop3,r3,192.0.2.3"#,
         )?;
             for n in 1..=3 {

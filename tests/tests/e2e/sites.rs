@@ -132,8 +132,8 @@ fn the_members_of_a_site_share_a_trunk_and_are_drained_as_one() {
 #[test]
 fn long_calls_survive_the_upgrade_from_the_last_release_and_a_new_member() {
     run(async {
-        let release = std::env::var("VOXMESH_NEWEST_RELEASE").context("use tests/run")?;
-        let mut mesh = Mesh::prepare(&topology(&PathBuf::from(release).join("debug")))?;
+        let release = std::env::var("VOXMESH_PREVIOUS").context("use tests/run")?;
+        let mut mesh = Mesh::prepare(&topology(&PathBuf::from(release)))?;
         let mut nodes = Vec::from_iter(mesh.nodes().cloned());
         let member = nodes.pop().context("no fra2")?;
         nodes.iter().try_for_each(|node| mesh.restart(node))?;
