@@ -61,7 +61,8 @@ impl Agent {
 
 async fn add_channels(site: &Site, keys: &str) {
     site.channel("api", &mock(accept).await.0, keys).await;
-    site.channel("email", "", keys).await;
+    let servers = "imap = 'imaps://127.0.0.1:1'\nsmtp = 'smtps://127.0.0.1:1'";
+    site.channel("email", "", &format!("{servers}\n{keys}")).await;
 }
 
 /// Receives a mail in the customer's one thread, and returns its conversation.

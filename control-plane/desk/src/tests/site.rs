@@ -212,7 +212,7 @@ impl Client {
             request = request.header("content-type", "application/json");
         }
         let request = request.body(body.into());
-        let client = mesh_storage::http::client(Duration::from_secs(60));
+        let client = mesh_storage::http::client(5 * MINUTE);
         let (head, body) = client.execute(request.unwrap()).await.unwrap().into_parts();
         let bytes = body.collect().await.unwrap().to_bytes().into();
         Reply { status: head.status.as_u16(), headers: head.headers, bytes }
