@@ -144,18 +144,15 @@ pub(super) async fn start(mesh: &Mesh, name: &str, script: Script) -> Result<Joi
 
 /// Returns the epoch. A new cluster refuses locations until it has raised its feature level.
 async fn register(node: &Channel, pop: Pop) -> Result<u64> {
-    let mut attempt = 0;
-    let mut refusal = String::new();
-    let registered = eventually("a POP registers", RETRY_TIMEOUT, async || {
-        attempt += 1;
-        let request_id = format!("{}-{attempt}", pop.pop_id);
-        let options = Some(WriteOptions { request_id, validate_only: false });
+    let send = async |validate_only| {
+        let options = Some(WriteOptions { request_id: pop.pop_id.clone(), validate_only });
         let request = RegisterPopRequest { options, pop: Some(pop.clone()) };
-        let reply = PopsClient::new(node.clone()).register(request).await;
-        let reply = reply.inspect_err(|status| refusal = status.to_string()).ok();
-        Ok(reply.and_then(|reply| reply.into_inner().pop))
-    });
-    Ok(registered.await.context(refusal)?.epoch)
+        PopsClient::new(node.clone()).register(request).await
+    };
+    let is_valid = async || Ok(send(true).await.ok());
+    // If it never is, the real request says why.
+    eventually("a POP may register", RETRY_TIMEOUT, is_valid).await.ok();
+    Ok(send(false).await?.into_inner().pop.context("no POP in the answer")?.epoch)
 }
 
 async fn beat(node: Channel, index: usize, epoch: u64, script: &Script) -> Result<()> {

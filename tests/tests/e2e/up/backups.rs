@@ -233,8 +233,9 @@ pub(super) async fn start_bucket(
 ) -> Result<(Process, String)> {
     let arguments = ["-m", "moto.server", "-H", address, "-p", "9000"].map(Into::into).into();
     let server = start_in(dir, "moto", &std::env::var("VOXMESH_S3")?, arguments)?;
-    let create = format!("curl -sf --noproxy '*' -X PUT http://{address}:9000/backups");
-    eventually("the bucket exists", TIMEOUT, async || Ok(sh(&create).ok())).await?;
+    let curl = format!("curl -sSf --noproxy '*' http://{address}:9000");
+    eventually("moto answers", TIMEOUT, async || Ok(sh(&curl).ok())).await?;
+    sh(&format!("{curl}/backups -X PUT"))?;
     let variables = format!(
         "AWS_ENDPOINT_URL=http://{address}:9000 AWS_ALLOW_HTTP=true AWS_ACCESS_KEY_ID=mesh \
          AWS_SECRET_ACCESS_KEY=secret AWS_REGION=us-east-1 AWS_EC2_METADATA_DISABLED=true"

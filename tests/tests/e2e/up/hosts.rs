@@ -28,13 +28,25 @@ fn beside(file: &str) -> PathBuf {
     tests::root().join("tests/tests/e2e/up").join(file)
 }
 
-/// Repeats a script until it succeeds.
+/// Repeats a script that changes nothing until it succeeds.
 pub(super) async fn until(run: impl Fn() -> Result<String>) -> Result<String> {
     let attempt = async || {
         tokio::time::sleep(Duration::from_millis(500)).await;
         Ok(run().ok())
     };
     eventually("a script succeeds", TIMEOUT, attempt).await.or_else(|_| run())
+}
+
+/// Removes a lost host. Only the refusal that precedes every write, for a lease that has not run out, is waited out.
+pub(super) async fn remove_lost(cloud: &Cloud, server: u8, id: &str) -> Result<()> {
+    eventually("the lost host's lease runs out", TIMEOUT, async || {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        match cloud.on(server, &format!("meshctl hosts remove {id}")) {
+            Err(why) if format!("{why:#}").contains(&format!("{id} is running")) => Ok(None),
+            outcome => outcome.map(|_| Some(())),
+        }
+    })
+    .await
 }
 
 /// Boots a server that trusts pebble as it would a public CA, and admits browsers and carriers.
@@ -122,7 +134,7 @@ fn long_three_hosts_survive_the_first_and_a_fourth_replaces_it() {
             ["runs: control, pop, proxy.", "meshctl hosts remove fra1", "cannot reach desk"];
         expect(&add(&cloud, 2, 4, "")?, &advice)?;
         expect(&cloud.refused(4, "meshctl hosts remove iad1")?, &["iad1 is running"])?;
-        until(|| cloud.on(4, "meshctl hosts remove fra1")).await?;
+        remove_lost(&cloud, 4, "fra1").await?;
         until(|| cloud.on(4, THREE_VOTERS)).await?;
         expect(&add(&cloud, 2, 4, "")?, &["runs: signer, control"])?;
         until(|| cloud.refused(3, "meshctl doctor | grep -E 'one_signer|few_voters'")).await?;
@@ -235,7 +247,8 @@ fn long_desk_on_patroni_survives_the_first_host_and_the_primary() {
         let arguments =
             "-m moto.server -H 198.51.100.1 -p 9000".split(' ').map(Into::into).collect();
         let _moto = start_in(cloud.dir(), "moto", &std::env::var("VOXMESH_S3")?, arguments)?;
-        until(|| cloud.run("curl -fsS -X PUT http://198.51.100.1:9000/desk")).await?;
+        until(|| cloud.run("curl -fsS http://198.51.100.1:9000")).await?;
+        cloud.run("curl -fsS -X PUT http://198.51.100.1:9000/desk")?;
         let urls = [1, 2, 3].map(|n| format!("postgres://desk@198.51.100.3{n}/desk")).join(",");
         let up = format!(
             "AWS_ENDPOINT_URL=http://198.51.100.1:9000 AWS_ALLOW_HTTP=true AWS_ACCESS_KEY_ID=desk \
@@ -385,6 +398,10 @@ fn long_two_hosts_with_two_members_each_make_one_site() {
         add(&cloud, 1, 4, "--members 2 --site fra")?;
         until(|| cloud.on(4, "meshctl sites list | grep '4 of 4 .* ams1 ams1-2 fra1 fra1-2'"))
             .await?;
+        // `join` waits for the paths of a host's first member only.
+        let paths = "./ssh 10.0.4.5 meshctl --output json paths list ams1-2 |
+            jq -e '.[0].peers[] | select(.peer == \"ams1--apps\") | .primary'";
+        until(|| cloud.run(paths)).await?;
         expect(&cloud.on(1, "meshctl trunks list")?, &["fra1 fra1-2 ams1 ams1-2"])?;
         let local = SocketAddr::new(CARRIER.parse()?, 5062);
         let caller = Sipp::caller("caller", local, "203.0.113.4:5102".parse()?, NUMBER, 1);

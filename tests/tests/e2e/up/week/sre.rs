@@ -5,7 +5,9 @@ use tests::cloud::CARRIER;
 use tests::desk::CUSTOMER;
 
 use super::company::Company;
-use crate::up::hosts::{NAME, THREE_VOTERS, add, admit_hosts, boot, start_first_host, until};
+use crate::up::hosts::{
+    NAME, THREE_VOTERS, add, admit_hosts, boot, remove_lost, start_first_host, until,
+};
 use crate::up::{NUMBER, expect, link_in};
 
 /// The carrier's echo test.
@@ -95,7 +97,7 @@ pub(super) async fn restore_on_an_empty_host(company: &mut Company) -> Result<()
     expect(&printed, &["Restored the host", "Voxmesh is running", "hosts remove iad1"])?;
     // Erasures stay incomplete while the mesh lists the lost hosts.
     for host in ["iad1", "sin1"] {
-        until(|| cloud.on(4, &format!("meshctl hosts remove {host}"))).await?;
+        remove_lost(cloud, 4, host).await?;
     }
     expect(&cloud.on(4, &format!("cat {CDRS}*"))?, &[CUSTOMER])
 }
