@@ -286,43 +286,65 @@ fn three_hosts_upgrade_from_the_newest_releases_packages_under_calls() {
     );
 }
 
+/// Installs the packages over files that were installed by hand. Returns the guide's script for the switch.
+fn install_packages_over_files(site: &Site) -> Result<&'static str> {
+    for n in 1..=3 {
+        site.on(n, "apt-get install -y ./deb/*.deb | grep 'hides the unit'")?;
+    }
+    // An operator who overlooks that note is stopped at the first node.
+    let printed = site.run("! meshctl upgrade --wait-at-most 60s")?;
+    ensure!(printed.contains("that its unit starts") && !printed.contains("[2/6]"), "{printed}");
+    let blocks = include_str!("../../../docs/guides/install.md").split("```");
+    let mut scripts = blocks.filter_map(|block| block.strip_prefix("sh\n"));
+    let script = scripts.find(|script| script.contains("reenable"));
+    script.context("the page does not say how to change to packages")
+}
+
+async fn expect_packaged_programs(site: &Site, agents: &[Agent; 2]) -> Result<()> {
+    for n in 1..=3 {
+        let programs =
+            site.on(n, &format!("for id in $({PIDS}); do readlink /proc/$id/exe; done"))?;
+        assert_eq!(programs, "/usr/bin/pop-node\n/usr/bin/pop-node\n/usr/bin/control-plane\n");
+    }
+    site.run("meshctl pops --output json | jq -e 'all(.cordoned | not)'; meshctl upgrade | grep '^nothing to do'")?;
+    agents[0].hang_up_all();
+    eventually("all calls end", TIMEOUT, async || Ok(agents[1].live().is_empty().then_some(())))
+        .await
+}
+
+#[test]
+fn three_hosts_come_from_the_release_under_calls() {
+    run_apart("packages::three_hosts_come_from_the_release_under_calls", async {
+        let site = start_released().await?;
+        let agents = start_calls().await?;
+        let switch = install_packages_over_files(&site)?;
+        (1..=3).try_for_each(|n| site.on(n, switch).map(drop))?;
+
+        let printed =
+            site.run("meshctl upgrade --wait-at-most 60s").with_context(|| site.journal())?;
+        ensure!(printed.contains("6 nodes upgraded"), "{printed}");
+        all_talk(&agents).await.context(printed)?;
+        expect_packaged_programs(&site, &agents).await
+    });
+}
+
 #[test]
 fn three_hosts_switch_to_packages_with_all_nodes_stopped() {
     run_apart("packages::three_hosts_switch_to_packages_with_all_nodes_stopped", async {
         let site = start_released().await?;
-        for n in 1..=3 {
-            site.on(n, "apt-get install -y ./deb/*.deb | grep 'hides the unit'")?;
-        }
-        // An operator who overlooks that note is stopped at the first node.
-        let printed = site.run("! meshctl upgrade --wait-at-most 60s")?;
-        ensure!(
-            printed.contains("that its unit starts") && !printed.contains("[2/6]"),
-            "{printed}"
-        );
-        let page = include_str!("../../../docs/guides/install.md");
-        let steps =
-            page.split("```").find(|block| block.starts_with("sh\n") && block.contains("reenable"));
-        let steps = steps.context("the page does not say how to change to packages")?;
+        let switch = install_packages_over_files(&site)?;
         let guide = include_str!("../../../docs/guides/upgrade.md");
         let (_, section) = guide.split_once("## Upgrade with all").context("no such section")?;
         let mut script: Vec<_> =
             section.split("```").filter_map(|block| block.strip_prefix("shell\n")).collect();
         ensure!(script.len() == 3, "the guide should stop all nodes, and start them in two steps");
-        script.insert(1, &steps[3..]);
+        script.insert(1, switch);
         for step in script {
             (1..=3).try_for_each(|n| site.on(n, step).map(drop))?;
         }
 
         site.retry_script("test $(meshctl pops | grep -c serving) = 3").await?;
         site.retry_script("meshctl upgrade | grep '^nothing to do'").await?;
-        let agents = start_calls().await?;
-        for n in 1..=3 {
-            let programs =
-                site.on(n, &format!("for id in $({PIDS}); do readlink /proc/$id/exe; done"))?;
-            assert_eq!(programs, "/usr/bin/pop-node\n/usr/bin/pop-node\n/usr/bin/control-plane\n");
-        }
-        agents[0].hang_up_all();
-        eventually("all calls end", TIMEOUT, async || Ok(agents[1].live().is_empty().then_some(())))
-            .await
+        expect_packaged_programs(&site, &start_calls().await?).await
     });
 }
