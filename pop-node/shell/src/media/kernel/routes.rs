@@ -46,6 +46,7 @@ const DATAGRAM_BYTES: usize = 32 * 1_024;
 const HEADER_BYTES: usize = 16;
 /// `rtmsg` and `ndmsg`, which attributes follow.
 const FIXED_BYTES: usize = 12;
+const NEIGHBORS_MAX: usize = 65_536;
 const SCOPE_BITS: u32 = 12;
 
 /// The flows that a change can concern: an index of the map `route_changes`.
@@ -215,7 +216,10 @@ impl RouteWatch {
         }
         if has_lost_messages {
             self.changes.scopes.insert(Scope::ALL);
-            self.changes.neighbors.clear();
+            // The dump can fail, so the known link addresses stay, except to bound those whose deletion was lost.
+            if self.changes.neighbors.len() > NEIGHBORS_MAX {
+                self.changes.neighbors.clear();
+            }
             self.request_neighbors();
         }
     }
