@@ -151,7 +151,7 @@ pub(crate) async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<(
 pub(crate) async fn exists(id: &str, mesh: &Mesh) -> Result<bool> {
     let dry_run = WriteOptions { validate_only: true, ..<_>::default() };
     let Err(error) = revoke(id, Some(dry_run), mesh).await else { return Ok(true) };
-    let means_no = ["FEATURE_LEVEL", "INVALID", "NOT_FOUND", "PERMISSION_DENIED", "UNKNOWN_METHOD"];
+    let means_no = ["FEATURE_LEVEL", "INVALID", "NOT_FOUND", "PERMISSION_DENIED"];
     match error.downcast_ref::<Refusal>() {
         Some(refusal) if means_no.iter().any(|reason| refusal.has_reason(reason)) => Ok(false),
         _ => Err(error),

@@ -381,8 +381,9 @@ async fn fetch_nodes(mesh: &Mesh) -> Result<Vec<Node>> {
         all.push(Node { member: first.map(|(_, number)| number), ..pop_node(entry.clone()) });
     }
     for app in members.app_nodes.into_iter().map(pop_node) {
-        // The child of a POP is restarted with it.
-        if !all.iter().any(|node| node.role == Role::Pop && node.host == app.host) {
+        // The child of a POP is restarted with it. A node that is too old must be seen wherever it runs.
+        let is_child = all.iter().any(|node| node.role == Role::Pop && node.host == app.host);
+        if !is_child || check_versions(std::slice::from_ref(&app)).is_err() {
             all.push(app);
         }
     }
