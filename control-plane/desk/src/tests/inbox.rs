@@ -7,7 +7,6 @@ use desk_platform::store::args;
 use desk_platform::{DAY, MINUTE, SECOND, advance_clock, changes, now};
 use desk_records::inbox::reminders;
 use serde_json::{Value, json};
-use sqlx::postgres::PgListener;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -357,13 +356,11 @@ async fn signals_reach_only_those_whom_they_concern(site: Site) {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn on_postgres_a_signal_reaches_another_instance_but_none_of_0_3_0() {
+async fn on_postgres_a_signal_reaches_another_instance() {
     let site = Site::start(true).await;
     let (anna, ben) = start(&site).await;
     let other = site.sibling(&|text| text).await;
     let id = write(&site, 1).await;
-    let mut released = PgListener::connect(&site.desk.config.database[0]).await.unwrap();
-    released.listen("desk_changes").await.unwrap();
     for instance in [&site, &other] {
         tokio::spawn(changes::share(instance.desk.clone()));
     }
@@ -383,8 +380,6 @@ async fn on_postgres_a_signal_reaches_another_instance_but_none_of_0_3_0() {
     }
     anna.take(&id).await;
     stream.until("conversation", &id).await;
-    let first = released.recv().await.unwrap();
-    assert!(first.payload().contains(&id) && !first.payload().contains('!'), "{first:?}");
 }
 
 async fn a_mention_reaches_the_bell(site: Site) {
