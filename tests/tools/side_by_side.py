@@ -2,7 +2,8 @@
 
 Tests with real processes mostly wait, so more of them run at once than there are cores, but the
 next one starts only while the machine has time to spare. Those of tests/alone.txt judge time and
-run first, one at a time. The others share one queue, which begins with those of tests/slow.txt.
+run first, one at a time, and those of tests/in-pairs.txt two at a time. The others share one queue,
+which begins with those of tests/slow.txt.
 
 A machine that stands still for 200 ms costs a call its sound, whatever the product does. So a test
 of tests/timing-sensitive.txt that fails is run once more, alone. If it passes then, its first output
@@ -46,7 +47,11 @@ SPLIT = set().union(*STAGES.values())
 SHARDS = {"desk lib": 5, "pop_core lib": 4}
 # Tests in a module of this name read files from outside the repository.
 CONFORMANCE = "conformance::"
-LISTS = ["alone.txt", "long.txt", "timing-sensitive.txt", "slow.txt"]
+LISTS = ["alone.txt", "long.txt", "timing-sensitive.txt", "slow.txt", "in-pairs.txt"]
+# These wait only for conditions, so at low priority they use the time that the tests of alone.txt leave.
+BESIDE_ALONE = ("desk lib integration", "promises scripts::desks_postgres")
+# Where the kernel schedules by session, only the session's own priority counts against other sessions.
+AT_LOW_PRIORITY = ["nice", "-n10", "sh", "-c", '(echo 10 >/proc/self/autogroup) 2>/dev/null; exec "$@"', "sh"]
 # More failures than these in one run are not the machine's doing.
 SECOND_TRIES = 0 if os.environ.get("STRICT") else 3
 CORES = len(os.sched_getaffinity(0))
@@ -166,7 +171,7 @@ def read_list(file):
     return tuple(line for line in lines if line and not line.startswith("#"))
 
 
-ALONE, HEAVY, TIMING_SENSITIVE, SLOW = map(read_list, LISTS)
+ALONE, HEAVY, TIMING_SENSITIVE, SLOW, IN_PAIRS = map(read_list, LISTS)
 
 
 def check_lists(jobs):
@@ -194,14 +199,15 @@ def cpu_ticks():
     return (ticks[1] if os.nice(0) <= 0 else 0) + ticks[3] + ticks[4], sum(ticks)
 
 
-def run(jobs, at_once, prefix, options, results):
-    """Adds the results by name."""
+def run(jobs, at_once, prefix, options, results, background=()):
+    """Adds the results by name. Meanwhile it runs `background` jobs one at a time, and may leave some."""
     waiting, running = list(jobs), []
+    deferred, beside = list(background), []
     looked, ticks = time.monotonic(), cpu_ticks()
     # A test that ends at once has not used the spare time, so the next one need not wait for a look.
     unused = False
     try:
-        while waiting or running:
+        while waiting or running or beside:
             is_short = all(job.stage in SHORT for job in running + waiting[:1])
             spare, unused = unused or len(running) < (CORES if is_short else 1), False
             if spare or time.monotonic() - looked >= LOOK_SECONDS:
@@ -210,14 +216,17 @@ def run(jobs, at_once, prefix, options, results):
             if waiting and spare and len(running) < at_once:
                 waiting[0].start(prefix, options.logs)
                 running.append(waiting.pop(0))
+            if deferred and running and not beside:
+                deferred[0].start(AT_LOW_PRIORITY + prefix, options.logs)
+                beside.append(deferred.pop(0))
             time.sleep(0.02)
-            for job in list(running):
+            for job in running + beside:
                 if result := job.poll(options.limit, f"{len({*results, job.name}):3}/{options.count}"):
                     results[job.name] = result
-                    running.remove(job)
+                    (running if job in running else beside).remove(job)
                     unused |= time.monotonic() - job.began < LOOK_SECONDS
     finally:
-        for job in running:
+        for job in running + beside:
             job.kill()
 
 
@@ -254,9 +263,12 @@ def main():
     options.count = len(jobs)
 
     prefix, results = find_prefix(), {}
+    pairs = [job for job in jobs if prefix and job.name.startswith(IN_PAIRS)]
     alone = [job for job in jobs if job.name.startswith(ALONE) or not (prefix or job.stage in SHARE_A_NETWORK)]
-    run(alone, 1, prefix, options, results)
-    shared = sorted((job for job in jobs if job not in alone), key=lambda job: not job.name.startswith(SLOW))
+    background = [job for job in jobs if prefix and job.name.startswith(BESIDE_ALONE)]
+    run([job for job in alone if job not in pairs], 1, prefix, options, results, background)
+    run(pairs, 2, prefix, options, results)
+    shared = sorted((job for job in jobs if job.name not in results), key=lambda job: not job.name.startswith(SLOW))
     run(shared, 2 * CORES, prefix, options, results)
     retriable = [job for job in jobs if job.name.startswith(TIMING_SENSITIVE) and job.stage not in SHORT]
     try_again([job for job in retriable if results[job.name][1]], prefix, options, results)
