@@ -77,6 +77,9 @@ class Job:
     def start(self, prefix, logs):
         self.log = logs / (self.name.replace(" ", "-").replace("::", "-") + ".log")
         self.began = time.monotonic()
+        # A user namespace knows no other users, whom unit tests name in ACLs.
+        if prefix == IN_USER_NAMESPACE and self.stage in SHARE_A_NETWORK:
+            prefix = []
         with self.log.open("w") as log:
             self.process = subprocess.Popen(
                 prefix + self.command,
