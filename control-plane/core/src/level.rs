@@ -1,6 +1,7 @@
 //! Feature levels keep a command out of the log until every member can apply it.
 
-use proto::control::{App, MemberChange, MenuStep, ObjectKey};
+use proto::control::{App, MemberChange, MenuStep, ObjectKey, TrunkProfile};
+use proto::profile::tls::NO_CERTIFICATE;
 use proto::raft::command::Kind;
 
 use crate::access::is_user_or_group;
@@ -23,7 +24,8 @@ use crate::{config, object};
 /// Level 11 adds `failover.reinvite` and the results of failover tests, the `web_url` and `site` of POPs, the automatic
 /// promotion of learners, and revoked login tokens. At that level a centre cannot name another tenant's trunk,
 /// objects leave their sets, and a menu's prompt may have both `say` and `play`.
-pub const LEVELS: (u32, u32) = (1, 11);
+/// Level 12 adds the trunk options of `has_level_12_options`.
+pub const LEVELS: (u32, u32) = (1, 12);
 
 /// The level that adds the results of failover tests.
 pub const FAILOVER_TESTS: u32 = 11;
@@ -102,8 +104,17 @@ fn has_level_10_options(trunk: &proto::control::Trunk) -> bool {
     })
 }
 
+fn has_level_12_options(profile: &TrunkProfile) -> bool {
+    profile.media.is_some_and(|media| media.inband_dtmf)
+        || profile.identity.as_ref().is_some_and(|identity| identity.own_caller_only)
+        || profile.tls.as_ref().is_some_and(|tls| tls.certificate == NO_CERTIFICATE)
+}
+
 /// Returns the level of a trunk's newest option, if that is 10 or higher.
 fn newest_options_level(trunk: &proto::control::Trunk) -> Option<u32> {
+    if trunk.profile.as_ref().is_some_and(has_level_12_options) {
+        return Some(12);
+    }
     match trunk.profile.as_ref()?.failover.as_ref().and_then(|failover| failover.reinvite) {
         Some(_) => Some(11),
         None => has_level_10_options(trunk).then_some(10),

@@ -6,6 +6,9 @@ use super::Invalid;
 use super::advertise::is_name;
 use crate::control::{Pop, TlsOptions, Trunk};
 
+/// The value of `tls.certificate` with which the POP presents none when it connects.
+pub const NO_CERTIFICATE: &str = "none";
+
 const NAMES_MAX: usize = 16;
 const ROOTS_BYTES_MAX: usize = 6 << 10;
 
