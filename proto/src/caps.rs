@@ -26,6 +26,16 @@ impl Cap {
         let seconds = self.minutes_per_day.map(|minutes| minutes.saturating_mul(60));
         [self.calls, self.setups_per_second, seconds]
     }
+
+    pub fn grace_seconds(&self) -> u32 {
+        self.grace_minutes.saturating_mul(60)
+    }
+
+    /// Returns whether the day's talk leaves only the grace minutes, which are for calls in progress.
+    pub fn is_in_grace(&self, spent_seconds: u64) -> bool {
+        let is_reached = |minutes| spent_seconds >= u64::from(minutes) * 60;
+        self.grace_minutes > 0 && self.minutes_per_day.is_some_and(is_reached)
+    }
 }
 
 impl DestinationRules {

@@ -10,6 +10,7 @@ pub mod centre;
 pub mod destination;
 pub mod dialling;
 pub mod e164;
+pub mod emergency;
 #[cfg(feature = "messages")]
 pub mod engine_error;
 pub mod g711;

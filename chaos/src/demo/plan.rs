@@ -71,7 +71,7 @@ pub(super) fn trunk_id(site: &Site) -> String {
 /// One trunk per carrier, and one for softphones on this machine.
 pub(super) fn trunks(sites: &[Site]) -> Vec<Trunk> {
     // The demo's callers dial each other's carriers, which `own` would refuse.
-    let routing = Some(RoutingOptions { may_call: MayCall::Any.into() });
+    let routing = Some(RoutingOptions { may_call: MayCall::Any.into(), ..<_>::default() });
     let profile = TrunkProfile { routing, ..TrunkProfile::default() };
     let mut trunks: Vec<Trunk> = sites
         .iter()

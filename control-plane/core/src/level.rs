@@ -24,7 +24,7 @@ use crate::{config, object};
 /// Level 11 adds `failover.reinvite` and the results of failover tests, the `web_url` and `site` of POPs, the automatic
 /// promotion of learners, and revoked login tokens. At that level a centre cannot name another tenant's trunk,
 /// objects leave their sets, and a menu's prompt may have both `say` and `play`.
-/// Level 12 adds the trunk options of `has_level_12_options`.
+/// Level 12 adds the trunk options of `has_level_12_options`, and the `grace_minutes` of caps.
 pub const LEVELS: (u32, u32) = (1, 12);
 
 /// The level that adds the results of failover tests.
@@ -106,6 +106,7 @@ fn has_level_10_options(trunk: &proto::control::Trunk) -> bool {
 
 fn has_level_12_options(profile: &TrunkProfile) -> bool {
     profile.media.is_some_and(|media| media.inband_dtmf)
+        || profile.routing.is_some_and(|routing| routing.no_emergency)
         || profile.identity.as_ref().is_some_and(|identity| identity.own_caller_only)
         || profile.tls.as_ref().is_some_and(|tls| tls.certificate == NO_CERTIFICATE)
 }
@@ -244,6 +245,8 @@ fn fields_level(kind: &Kind) -> u32 {
             let own = if apply.no_set { NO_SET } else { 1 };
             config::commands(apply).map(|c| level_of(&c)).fold(own, u32::max)
         }
+        Kind::PutCap(cap) if cap.grace_minutes > 0 => 12,
+        Kind::LeaseCaps(report) if report.uses.iter().any(|usage| usage.is_in_grace) => 12,
         Kind::PutObject(put) => level_of_kind(&put.key),
         Kind::DeleteObject(delete) => level_of_kind(&delete.key),
         Kind::ChangeMembers(all) if all.changes.iter().any(asks_for_promotion) => AUTO_PROMOTE,
@@ -357,6 +360,7 @@ mod tests {
             ("routing.may_call=any", 10),
             ("numbers.emergency_numbers=1455", 10),
             ("numbers.short_codes=1455", 10),
+            ("routing.no_emergency=true", 12),
         ] {
             let mut trunk = proto::control::Trunk::default();
             proto::profile::set(&mut trunk, setting).unwrap();

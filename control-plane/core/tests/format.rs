@@ -334,7 +334,7 @@ fn phones() -> [Kind; 2] {
 fn limited_trunk() -> Kind {
     let mut trunk = c::Trunk { trunk_id: "limited".into(), ..trunk() };
     let settings = "default_region=AT routing.may_call=own numbers.emergency_numbers=1455 \
-        numbers.short_codes=14555";
+        numbers.short_codes=14555 routing.no_emergency=true";
     settings.split(' ').for_each(|setting| proto::profile::set(&mut trunk, setting).unwrap());
     Kind::PutTrunk(trunk)
 }
@@ -473,8 +473,13 @@ fn sickness() -> [Kind; 2] {
 fn caps() -> [Kind; 3] {
     let cap_id = || "acme".to_owned();
     let subject = || "tenant/acme".to_owned();
-    let cap =
-        c::Cap { cap_id: cap_id(), calls: Some(30), minutes_per_day: Some(600), ..<_>::default() };
+    let cap = c::Cap {
+        cap_id: cap_id(),
+        calls: Some(30),
+        minutes_per_day: Some(600),
+        grace_minutes: 60,
+        ..<_>::default()
+    };
     let meters = vec![c::CapMeter { used: 1, limit: 0, wanted: 2 }; 3];
     let destination = || "DE".to_owned();
     let report = c::CapReport {
@@ -488,6 +493,7 @@ fn caps() -> [Kind; 3] {
             meters,
             spent_seconds: 9,
             moved_calls: 1,
+            is_in_grace: true,
         }],
         talked: vec![c::CallingHabit {
             subject: subject(),

@@ -62,6 +62,9 @@ pub(crate) struct Put {
     /// Maximum talk minutes per day, from 00:00 UTC; calls end when they are used up
     #[arg(long, value_name = "N", group = "limit")]
     minutes_per_day: Option<u32>,
+    /// Further minutes for the calls in progress, once --minutes-per-day refuses new ones
+    #[arg(long, value_name = "N", requires = "minutes_per_day")]
+    grace_minutes: Option<u32>,
     #[command(flatten)]
     write: Write,
 }
@@ -77,6 +80,7 @@ pub(crate) async fn run(command: Caps, mesh: &Mesh, printer: &Printer) -> Result
                 calls: put.calls,
                 setups_per_second: put.setups_per_second,
                 minutes_per_day: put.minutes_per_day,
+                grace_minutes: put.grace_minutes.unwrap_or(0),
                 ..Cap::default()
             };
             let request = PutCapRequest { options: options(&put.write), cap: Some(cap.clone()) };
@@ -134,12 +138,13 @@ fn row(cap: &Cap, ledger: &CapLedger) -> Vec<String> {
         let limits: Vec<_> = limits(cap, share).iter().flatten().map(u32::to_string).collect();
         format!("{}={}", share.pop_id, limits.join("/"))
     };
+    let grace = (cap.grace_minutes > 0).then(|| format!(" + {} grace", cap.grace_minutes));
     vec![
         cap.cap_id.clone(),
         if conditions.is_empty() { "all calls".into() } else { conditions.join(", ") },
         of(used(ledger, CALLS), cap.calls),
         of(used(ledger, SETUPS), cap.setups_per_second),
-        of(ledger.spent_seconds / 60, cap.minutes_per_day),
+        of(ledger.spent_seconds / 60, cap.minutes_per_day) + &grace.unwrap_or_default(),
         or_dash(ledger.shares.iter().map(share).collect::<Vec<_>>().join(" ")),
     ]
 }
@@ -155,8 +160,9 @@ fn document(cap: &Cap, ledger: &CapLedger) -> Value {
     json!({
         "id": cap.cap_id, "trunk": cap.trunk_id, "tenant": cap.tenant, "to": cap.destination,
         "calls": cap.calls, "setups_per_second": cap.setups_per_second,
-        "minutes_per_day": cap.minutes_per_day, "calls_now": used(ledger, CALLS),
-        "setups_now": used(ledger, SETUPS), "seconds_today": ledger.spent_seconds,
+        "minutes_per_day": cap.minutes_per_day, "grace_minutes": cap.grace_minutes,
+        "calls_now": used(ledger, CALLS), "setups_now": used(ledger, SETUPS),
+        "seconds_today": ledger.spent_seconds,
         "shares": ledger.shares.iter().map(share).collect::<Vec<_>>(),
     })
 }

@@ -20,6 +20,9 @@ pub(super) fn check_cap(cap: &Cap) -> Check {
     if !cap.destination.is_empty() {
         destination::check(&cap.destination)?;
     }
+    if cap.grace_minutes > cap.minutes_per_day.map_or(0, |_| LIMIT_MAX) {
+        return Err(format!("grace_minutes needs minutes_per_day, and may be {LIMIT_MAX} at most"));
+    }
     match cap.calls.max(cap.setups_per_second).max(cap.minutes_per_day) {
         Some(0..=LIMIT_MAX) => Ok(()),
         _ => Err(format!(

@@ -65,7 +65,7 @@ documents! {
     }
     CapDoc {
         trunk: String, tenant: String, to: String, calls: Option<u32>,
-        setups_per_second: Option<u32>, minutes_per_day: Option<u32>,
+        setups_per_second: Option<u32>, minutes_per_day: Option<u32>, grace_minutes: u32,
     }
     NumberPolicyDoc { country: String, r#type: String, quarantine_ms: Option<u64>, reservation_ms: u64 }
     RequirementDoc {
@@ -227,6 +227,7 @@ fn read_cap(cap_id: String, doc: CapDoc) -> Result<Cap, Mistake> {
         calls: doc.calls,
         setups_per_second: doc.setups_per_second,
         minutes_per_day: doc.minutes_per_day,
+        grace_minutes: doc.grace_minutes,
         ..Cap::default()
     })
 }
@@ -300,8 +301,16 @@ pub(super) fn write(mut object: ConfigObject) -> Result<Definition> {
         }
         Kind::Cap(cap) => {
             let Cap { trunk_id: trunk, tenant, destination: to, .. } = cap;
-            let Cap { calls, setups_per_second, minutes_per_day, .. } = cap;
-            let doc = CapDoc { trunk, tenant, to, calls, setups_per_second, minutes_per_day };
+            let Cap { calls, setups_per_second, minutes_per_day, grace_minutes, .. } = cap;
+            let doc = CapDoc {
+                trunk,
+                tenant,
+                to,
+                calls,
+                setups_per_second,
+                minutes_per_day,
+                grace_minutes,
+            };
             ("caps", cap.cap_id, changed(&doc))
         }
         Kind::NumberPolicy(NumberPolicy {

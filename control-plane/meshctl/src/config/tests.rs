@@ -318,7 +318,7 @@ prop_compose! {
             Kind::Tenant(c::Tenant { tenant: "acme".into(), end_user_type, max_numbers: large, tags, grants, ..<_>::default() }),
             Kind::Role(c::Role { role_id: "ci".into(), grants: vec![grant], description: text.clone(), built_in: false }),
             Kind::Binding(c::Binding { principal: "service/ci".into(), role_id: "ci".into(), tenant: "acme".into(), built_in: false }),
-            Kind::Cap(c::Cap { cap_id: "c".into(), tenant: "acme".into(), destination: "CU".into(), calls, setups_per_second, minutes_per_day, ..<_>::default() }),
+            Kind::Cap(c::Cap { cap_id: "c".into(), tenant: "acme".into(), destination: "CU".into(), calls, setups_per_second, minutes_per_day, grace_minutes: minutes_per_day.unwrap_or(0), ..<_>::default() }),
             Kind::NumberPolicy(c::NumberPolicy { r#type, quarantine_ms: calls.map(u64::from), reservation_ms: large % 9, ..<_>::default() }),
             Kind::Requirement(c::Requirement { country: "DE".into(), r#type, end_user_type, address, bundle: flags[0], emergency_address: flags[1], deadline_ms: large % 9, note: text.clone(), etag: String::new() }),
             Kind::Object(c::Domain { domain_id: "eu".into(), place: "/r".into(), regions: vec![], public_key_pem: text }.to_any()),

@@ -165,7 +165,9 @@ fn of_prefix(prefix: &str) -> Option<Warning> {
         return (!prefix.is_empty()).then(|| warning("prefix", message, fix));
     };
     let national = prefix.strip_prefix(code.as_str())?;
-    let is_meant = KEEP_THEIR_ZERO.contains(&code.as_str()) || EMERGENCY_CODES.contains(&national);
+    let is_meant = KEEP_THEIR_ZERO.contains(&code.as_str())
+        || EMERGENCY_CODES.contains(&national)
+        || proto::short_codes::is_emergency_with_country(prefix);
     let rest = national.strip_prefix('0').filter(|_| !is_meant)?;
     let message = format!("numbers have no 0 behind the country code {code}");
     Some(warning("prefix", message, format!("write {code}{rest}, unless a short code is meant")))

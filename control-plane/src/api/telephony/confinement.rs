@@ -37,10 +37,14 @@ pub(super) fn entries_of(state: &State, tenant: &str) -> Vec<ConfigEntry> {
     keys.filter_map(|key| state.config_entry(&key)).collect()
 }
 
+pub(super) fn centre_in(entries: &[ConfigEntry]) -> Option<Centre> {
+    entries.iter().find_map(|entry| decode(entry.object.as_ref()?))
+}
+
 impl TenantObjects {
     pub(super) fn read(state: &State, tenant: &str) -> Self {
         let entries = entries_of(state, tenant);
-        let centre = entries.iter().find_map(|entry| decode::<Centre>(entry.object.as_ref()?));
+        let centre = centre_in(&entries);
         let grants = state.tenant(tenant).and_then(|tenant| tenant.grants);
         let tokens = state.app_tokens().filter(|token| token.tenant == tenant);
         Self {

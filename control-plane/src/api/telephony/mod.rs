@@ -4,20 +4,22 @@ mod confinement;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+
 use control_core::access::ON_BEHALF_OF;
 use control_core::state::State;
 use proto::control::allocate_number_request::Which;
 use proto::control::telephony_server::Telephony;
 use proto::control::{
-    AllocateNumberRequest, ApplyTelephonyRequest, GetTelephonyRequest, GetTelephonyResponse, Shelf,
-    WriteResponse,
+    AllocateNumberRequest, ApplyTelephonyRequest, ConfigEntry, EmergencyCoverage,
+    GetTelephonyRequest, GetTelephonyResponse, Shelf, WriteResponse,
 };
 use proto::id::PopId;
 use proto::identity::Identity;
 use proto::raft::{ApplyConfig, command};
 use tonic::Request;
 
-use self::confinement::{TenantObjects, entries_of};
+use self::confinement::{TenantObjects, centre_in, entries_of};
 use super::config::{REQUEST_LIFE_MS, with_subject};
 use super::read::Freshness;
 use super::{Answer, Api, Failure, answer, authorise, gate};
@@ -44,11 +46,13 @@ impl Telephony for Api {
                 let free = state.available(&Shelf::default(), "", free_numbers as usize);
                 let free = free.into_iter().map(|number| number.e164);
                 let is_allowed = |e164: &String| may_allocate(&gate, &caller, &tenant, e164);
+                let entries = entries_of(&state, &tenant);
                 GetTelephonyResponse {
                     header: None,
-                    entries: entries_of(&state, &tenant),
                     may_write: gate.check(&caller, "write", &access::telephony(&tenant)).is_ok(),
                     free_numbers: free.filter(is_allowed).collect(),
+                    emergency: emergency_coverage(&state, &entries),
+                    entries,
                 }
             };
             let freshness = Freshness::of(0, read.as_ref())?;
@@ -88,6 +92,12 @@ impl Telephony for Api {
         })
         .await
     }
+}
+
+fn emergency_coverage(state: &State, entries: &[ConfigEntry]) -> Option<EmergencyCoverage> {
+    let trunk = state.trunk(&centre_in(entries)?.trunk)?;
+    let prefixes: BTreeSet<String> = state.routes().map(|route| route.prefix).collect();
+    Some(proto::emergency::coverage(&trunk, |prefix| prefixes.contains(prefix)))
 }
 
 /// An empty name would stand for the operator's own apps.

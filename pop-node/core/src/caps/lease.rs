@@ -119,7 +119,7 @@ impl Caps {
             let usage = report.uses.iter().find(|usage| usage.revision == grant.revision);
             let share = self.shares.values_mut().find(|share| share.cap.revision == grant.revision);
             if let (Some(usage), Some(share)) = (usage, share) {
-                lease.is_urgent |= share.accept(usage, &grant.limits);
+                lease.is_urgent |= share.accept(usage, grant);
             }
         }
         self.fraud_detector.accept(answer);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use proto::caps::{CALLS, SECONDS, SETUPS};
-use proto::control::{Cap, CapMeter, CapUse};
+use proto::control::{Cap, CapGrant, CapMeter, CapUse};
 use proto::time::{Duration, Instant};
 
 use super::alarms::{Alarm, AlarmKind};
@@ -28,6 +28,8 @@ pub(super) struct Share {
     /// The talk may add up to so many seconds. It is `None` until minutes were granted, so that a new cap
     /// ends no call.
     seconds_limit: Option<u64>,
+    /// The seconds are only for calls in progress.
+    is_in_grace: bool,
     moved_calls: u64,
     /// The calls that each meter has refused in the second since `refused_since`, and the one before it.
     refused: [[u32; 3]; 2],
@@ -81,6 +83,10 @@ impl Share {
     /// Returns a meter that has no room for another call, and counts that call as demand.
     pub(super) fn find_shortage(&mut self, now: Instant) -> Option<usize> {
         self.forget_past(now);
+        // No share would admit this call, so it is no demand.
+        if self.is_in_grace {
+            return Some(SECONDS);
+        }
         let [calls, setups, seconds] = self.cap.limits().map(|limit| limit.is_some());
         let lacking = [
             calls && self.calls() >= self.calls_limit,
@@ -133,12 +139,14 @@ impl Share {
             meters: meters.map(|(meter, limit)| limit.map(|_| meter).unwrap_or_default()).collect(),
             spent_seconds: self.spent_seconds(now),
             moved_calls: self.moved_calls,
+            is_in_grace: self.is_in_grace,
         }
     }
 
     /// Takes the limits that answer `usage`, and returns whether somebody may wait for what it gave back.
-    pub(super) fn accept(&mut self, usage: &CapUse, limits: &[u32]) -> bool {
-        let &[calls, setups, seconds] = limits else { return false };
+    pub(super) fn accept(&mut self, usage: &CapUse, grant: &CapGrant) -> bool {
+        let [calls, setups, seconds] = *grant.limits else { return false };
+        self.is_in_grace = grant.is_in_grace;
         let gives_back = calls < self.calls_limit || setups < self.setups_limit;
         let moved_since =
             u32::try_from(self.moved_calls.saturating_sub(usage.moved_calls)).unwrap_or(u32::MAX);

@@ -185,7 +185,13 @@ impl Capped {
     }
 
     fn grant_seconds(&mut self, revision: u64, seconds: u32) {
-        self.caps.shares.get_mut(&revision).unwrap().accept(&<_>::default(), &[0, 0, seconds]);
+        self.grant(revision, seconds, false);
+    }
+
+    fn grant(&mut self, revision: u64, seconds: u32, is_in_grace: bool) {
+        let limits = vec![0, 0, seconds];
+        let grant = proto::control::CapGrant { limits, is_in_grace, ..<_>::default() };
+        self.caps.shares.get_mut(&revision).unwrap().accept(&<_>::default(), &grant);
     }
 
     /// Returns the calls that end, and how many were reviewed.
@@ -222,6 +228,23 @@ fn a_spent_share_ends_its_newest_calls_and_reviews_no_others() {
         pop.caps.set_epoch(Epoch(2), moment(&pop.view, 1_000));
         assert!(pop.review(1_500).0.is_empty());
     }
+}
+
+#[test]
+fn grace_minutes_admit_no_call_and_end_those_in_progress_only_when_they_are_spent() {
+    let cap = Cap { minutes_per_day: Some(1), grace_minutes: 1, ..Cap::default() };
+    let mut pop = Capped::new(vec![cap]);
+    let admit = |pop: &mut Capped, key| {
+        let ticket = Ticket::new(CallCharge::default(), TrunkId::new("telco").unwrap());
+        pop.caps.admit(key, ticket, moment(&pop.view, 0))
+    };
+    pop.grant(1, 60, false);
+    assert_eq!(admit(&mut pop, 1), Ok(()));
+    pop.caps.note_answer(1, Instant::ZERO);
+    pop.grant(1, 60, true);
+    assert_eq!(admit(&mut pop, 2), Err(Denial::Cap));
+    assert!(pop.review(59_000).0.is_empty());
+    assert_eq!(pop.review(60_000).0, [1]);
 }
 
 #[test]

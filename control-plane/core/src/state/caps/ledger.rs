@@ -118,7 +118,10 @@ impl Lease<'_> {
         let (total, parked) = match meter {
             CALLS => (most, others.parked_calls),
             SETUPS => (most, others.parked_setups),
-            _ => (most.saturating_sub(narrow(others.spent_seconds)), 0),
+            _ => {
+                let with_grace = most.saturating_add(self.cap.grace_seconds());
+                (with_grace.saturating_sub(narrow(others.spent_seconds)), 0)
+            }
         };
         let taken =
             others.shares.iter().map(|share| held(share, meter)).fold(parked, u32::saturating_add);
@@ -144,7 +147,8 @@ impl Lease<'_> {
             sharers.iter().map(|(_, share)| reading(share, meter).wanted).collect();
         if meter == SECONDS {
             let spare = wants.iter().copied().fold(total, u32::saturating_sub);
-            total -= spare - spare / SPARE_MINUTES_PARTS;
+            // Grace minutes are given out only on demand, or a lost POP would use up the day's minutes.
+            total -= spare - spare.saturating_sub(self.cap.grace_seconds()) / SPARE_MINUTES_PARTS;
         }
         let mut parts = sharers.iter().map(|(pop, _)| pop).zip(divide(total, &wants));
         match parts.find(|(pop, _)| pop.pop_id == own.pop_id) {

@@ -163,13 +163,15 @@ impl<S: Store> State<S> {
             let mut ledger = before.clone();
             let limits =
                 Lease { cap: &cap, pops: &pops, report, usage, now_ms }.settle(&mut ledger);
+            let is_in_grace = cap.is_in_grace(ledger.spent_seconds);
             // What is parked waits for log time, which only writes move on.
             let is_news = ledger != before
                 || ledger.parked_ms != 0
+                || is_in_grace != usage.is_in_grace
                 || !usage.meters.iter().map(|meter| &meter.limit).eq(&limits);
             is_news.then_some((
                 ledger,
-                CapGrant { cap_id: cap.cap_id, revision: cap.revision, limits },
+                CapGrant { cap_id: cap.cap_id, revision: cap.revision, limits, is_in_grace },
             ))
         })
     }

@@ -111,6 +111,30 @@ fn the_calls_of_a_lost_pop_come_back_when_all_have_counted_and_its_minutes_the_n
 }
 
 #[test]
+fn grace_minutes_begin_at_the_limit_and_are_leased_only_on_demand() {
+    let mut run = Run::new();
+    let cap = Cap { grace_minutes: 100, ..run.state.caps().next().unwrap() };
+    assert!(matches!(run.apply(Kind::PutCap(cap.clone())), outcome::Kind::Rejected(_)));
+    run.apply(Kind::SetFeatureLevel(12));
+    run.apply(Kind::PutCap(cap));
+    let lease = |run: &mut Run, pop, spent_seconds, wanted| {
+        let mut report = run.report(pop, [0; 3]);
+        report.uses[0].spent_seconds = spent_seconds;
+        report.uses[0].meters[2].wanted = wanted;
+        let outcome::Kind::CapGrants(answer) = run.apply(Kind::LeaseCaps(report)) else { panic!() };
+        (answer.grants[0].limits[2], answer.grants[0].is_in_grace)
+    };
+    assert_eq!(lease(&mut run, "a", 0, 0), (600, false));
+    assert_eq!(lease(&mut run, "a", 5_999, 30), (30, false));
+    assert_eq!(lease(&mut run, "a", 6_000, 30), (30, true));
+    assert_eq!(lease(&mut run, "b", 0, 0), (0, true));
+    assert_eq!(lease(&mut run, "a", 11_990, 30), (10, true));
+    assert_eq!(lease(&mut run, "a", 12_000, 30), (0, true));
+    run.now_ms += DAY_MS;
+    assert_eq!(lease(&mut run, "a", 12_000, 0), (600, false));
+}
+
+#[test]
 fn only_a_new_tenant_has_closed_destinations_and_opening_one_answers_its_change() {
     let mut run = Run::new();
     run.put_tenant("old");

@@ -13,8 +13,12 @@ impl World {
         self.wait(Duration::from_millis(200));
         for pop in self.pops.values_mut() {
             let sequence = pop.poll_cap_report(self.now).unwrap().sequence;
-            let grants =
-                vec![CapGrant { cap_id: "cap".into(), revision: 99, limits: limits.into() }];
+            let grants = vec![CapGrant {
+                cap_id: "cap".into(),
+                revision: 99,
+                limits: limits.into(),
+                is_in_grace: false,
+            }];
             pop.handle_cap_grants(CapGrants { epoch: 1, sequence, grants, ..<_>::default() });
         }
     }
