@@ -171,6 +171,13 @@ groups:
           summary: "{{ $labels.pop }} has lost its BMP feed from router {{ $labels.router }}"
           runbook: docs/reference/alerts.md#voxmeshbgpfeeddown
 
+      - alert: VoxmeshEmergencyCallFailed
+        expr: pop_recent_failures{activity="emergency_call"} > 0
+        labels: { severity: page, doctor: emergency_call_failed }
+        annotations:
+          summary: "an emergency call to {{ $labels.subject }} failed ({{ $labels.cause }}): check that the caller has got help"
+          runbook: docs/reference/alerts.md#voxmeshemergencycallfailed
+
       - alert: VoxmeshFraud
         expr: sum by (kind) (increase(pop_fraud_alarms_total[5m])) > 0
         labels: { severity: page, doctor: sudden_change }
