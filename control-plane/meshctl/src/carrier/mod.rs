@@ -2,6 +2,7 @@
 //!
 //! It adds to what exists, and changes only the trunk settings that its flags name, so it can be repeated.
 
+mod addresses;
 mod outbound;
 mod trunk;
 
@@ -15,13 +16,13 @@ use serde_json::{Value, json};
 use crate::connect::Mesh;
 use crate::numbers::typed::{self, NumberFormat};
 use crate::script::{self, Script};
-use crate::survey;
 use crate::table::Printer;
 
 #[derive(Args)]
 #[command(after_help = "Examples:
   meshctl connect --host sip.carrier.example --source 192.0.2.16/28 --number +493023125000
   meshctl connect --host sip.carrier.example --register --outbound-auth 4711:PASSWORD --number +493023125000
+  meshctl connect --id carrier --transport tls
   meshctl connect --number +493023125001
 
 The carrier may call only your numbers. Agents may call only the allowed countries, without their premium
@@ -98,7 +99,7 @@ pub(crate) async fn run(args: Connect, mesh: &Mesh, printer: &Printer) -> Result
         Some(id) => Some(trunk::test(id, args.test_to.as_deref(), caller, &script).await?),
         None => None,
     };
-    let addresses = sip_addresses(&pops, mesh).await?;
+    let addresses = addresses::list(&pops, trunk.as_deref(), &script).await?;
     let outcome = Outcome { centre, trunk, numbers, countries, addresses, test };
     outcome.print(printer)
 }
@@ -185,19 +186,12 @@ async fn with_members(mut pops: Vec<String>, mesh: &Mesh) -> Result<Vec<String>>
     Ok(pops)
 }
 
-async fn sip_addresses(pops: &[String], mesh: &Mesh) -> Result<Vec<String>> {
-    let all = survey::members(mesh).await.context("the POPs cannot be listed")?.pops;
-    let ours =
-        all.into_iter().filter_map(|entry| entry.pop).filter(|pop| pops.contains(&pop.pop_id));
-    Ok(ours.flat_map(|pop| pop.sip_addresses).collect())
-}
-
 struct Outcome {
     centre: Centre,
     trunk: Option<String>,
     numbers: Vec<E164>,
     countries: Vec<String>,
-    addresses: Vec<String>,
+    addresses: addresses::Addresses,
     test: Option<trunk::Test>,
 }
 
@@ -220,13 +214,13 @@ impl Outcome {
         if trunk.is_some() {
             lines.push(format!(
                 "Ask the carrier to send calls to these addresses, and to accept calls and audio from them:\n  {}",
-                addresses.join("\n  ")
+                addresses.lines.join("\n  ")
             ));
         }
         lines.extend(test.as_ref().map(|test| test.text.clone()));
         let document = json!({
             "tenant": centre.tenant, "menu": centre.menu, "trunk": trunk, "numbers": numbers,
-            "countries": countries, "sip_addresses": addresses,
+            "countries": countries, "sip_addresses": addresses.all,
             "test": test.as_ref().map_or(&Value::Null, |test| &test.document),
         });
         printer.done(&document, &lines.join("\n\n"))?;

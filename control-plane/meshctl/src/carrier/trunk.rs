@@ -25,9 +25,13 @@ pub(super) struct Flags {
     /// SIP port [default: 5060, 5061 for TLS, or the host name's SRV record]
     #[arg(long, requires = "carrier")]
     port: Option<u16>,
-    /// SIP transport [default: udp]
+    /// SIP transport; tls also turns SRTP on [default: udp]
     #[arg(long, value_parser = ["udp", "tcp", "tls"], requires = "carrier")]
     transport: Option<String>,
+    /// SRTP policy: accept it if offered, offer it but allow plain RTP, or require it [default: required with
+    /// --transport tls, or else accepted]
+    #[arg(long, value_parser = ["accepted", "offered", "required"], requires = "carrier")]
+    srtp: Option<String>,
     /// Start from the profile for this carrier; other flags override it
     #[arg(long, value_name = "PEER", value_parser = crate::trunks::profile_names(), requires = "carrier")]
     like: Option<String>,
@@ -85,13 +89,13 @@ impl Flags {
                 !script::text(stored, "/host").is_empty(),
                 "trunk {id} is not a carrier's: choose another --id"
             );
-            let settings = self.settings();
+            let settings = self.settings(script::text(stored, "/transport") == "tls");
             if !settings.is_empty() || self.like.is_some() {
                 script.write(&format!("trunks set {id} {like} --"), &settings).await?;
             }
             return Ok(Some(id));
         }
-        let settings = [self.defaults(number, country)?, self.settings()].concat();
+        let settings = [self.defaults(number, country)?, self.settings(false)].concat();
         let more: Vec<String> = settings.iter().map(|setting| format!("--set={setting}")).collect();
         let put = format!("trunks put {id} --pop {} --may-call own {like}", pops.join(","));
         script.write(&put, &more).await?;
@@ -108,18 +112,29 @@ impl Flags {
     }
 
     /// The settings that the flags name.
-    fn settings(&self) -> Vec<String> {
+    fn settings(&self, had_tls: bool) -> Vec<String> {
         let named = [
             ("host", self.host.clone()),
             ("sources", Some(self.source.join(",")).filter(|all| !all.is_empty())),
             ("port", self.port.map(|port| port.to_string())),
             ("transport", self.transport.clone()),
+            ("media_encryption", self.srtp(had_tls).map(str::to_owned)),
             ("outbound_auth", self.outbound_auth.clone()),
             ("inbound_auth", self.inbound_auth.clone()),
             ("register.on", self.register.then(|| "true".to_owned())),
         ];
         let named = named.into_iter().filter_map(|(key, value)| Some(format!("{key}={}", value?)));
         named.chain(self.set.iter().cloned()).collect()
+    }
+
+    /// Follows a change to or from TLS, unless a flag names the policy.
+    fn srtp(&self, had_tls: bool) -> Option<&str> {
+        let mut keys = self.set.iter().filter_map(|setting| setting.split('=').next());
+        let is_set =
+            keys.any(|key| ["srtp", "media_encryption", "media-encryption"].contains(&key));
+        let has_tls = self.transport.as_ref().map_or(had_tls, |transport| transport == "tls");
+        let implied = if has_tls { "required" } else { "accepted" };
+        self.srtp.as_deref().or((has_tls != had_tls && !is_set).then_some(implied))
     }
 
     /// The settings of a new trunk that no flag names.
@@ -179,4 +194,30 @@ pub(super) async fn test(
         )
     };
     Ok(Test { has_passed, text, document })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::FromArgMatches as _;
+
+    use super::*;
+
+    #[test]
+    fn srtp_follows_a_change_of_the_transport_unless_a_flag_names_it() {
+        for (flags, had_tls, expected) in [
+            ("--transport tls", false, "transport=tls media_encryption=required"),
+            ("--transport tls", true, "transport=tls"),
+            ("--transport tls --srtp offered", false, "transport=tls media_encryption=offered"),
+            ("--transport tls --set srtp=offered", false, "transport=tls srtp=offered"),
+            ("--transport udp", true, "transport=udp media_encryption=accepted"),
+            ("--transport tcp", false, "transport=tcp"),
+            ("--port 5081", true, "port=5081"),
+        ] {
+            let line = format!("connect --id carrier {flags}");
+            let command = Flags::augment_args(clap::Command::new("connect"));
+            let flags =
+                Flags::from_arg_matches(&command.get_matches_from(line.split(' '))).unwrap();
+            assert_eq!(flags.settings(had_tls).join(" "), expected, "{line}");
+        }
+    }
 }
