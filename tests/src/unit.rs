@@ -175,6 +175,10 @@ impl Unit {
                 ("LimitCORE", _) => prepare.push(format!("ulimit -c {value}")),
                 // The dash makes it optional, and a host has no such directory of its own.
                 ("ReadWritePaths", path) if path.starts_with("-/mnt/") => {}
+                ("ReadWritePaths", path) if path.starts_with("-/var/lib/") => {
+                    let path = path.trim_start_matches('-');
+                    prepare.push(format!("[ ! -d {path} ] || writable=\"$writable {path}\""));
+                }
                 ("ProtectSystem", "strict") => mounts.insert(0, READ_ONLY),
                 ("ProtectHome", "yes") => {
                     mounts.push("for d in /home /root; do mount -t tmpfs -o ro,mode=0 x $d; done");

@@ -1,12 +1,38 @@
 //! The TCP listeners of `meshctl serve` and `meshctl proxy`: whether a port can be used, and why not.
 
 use std::io::{self, ErrorKind};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use rustix::io::Errno;
+use socket2::{Domain, Socket, Type};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// After a restart, all browsers reconnect at once.
+const BACKLOG: i32 = 4_096;
+
+/// Takes `[::]` for both families, or for IPv4 alone where the kernel has no IPv6.
+pub(crate) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = match Socket::new(Domain::for_address(address), Type::STREAM, None) {
+        Err(error)
+            if Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT)
+                && address.is_ipv6()
+                && address.ip().is_unspecified() =>
+        {
+            return bind((Ipv4Addr::UNSPECIFIED, address.port()).into());
+        }
+        socket => socket?,
+    };
+    if address.is_ipv6() {
+        socket.set_only_v6(false)?;
+    }
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    Ok(socket.into())
+}
 
 /// Fails unless the port is free, or `is_own`: held by the running service. `has_capability` says that the service
 /// may use ports below 1024, even if this process may not.
@@ -16,7 +42,7 @@ pub(crate) fn check(
     is_own: bool,
     has_capability: bool,
 ) -> Result<()> {
-    let error = match TcpListener::bind(address) {
+    let error = match bind(address) {
         Ok(_) => return Ok(()),
         Err(error) if is_own && error.kind() != ErrorKind::AddrNotAvailable => return Ok(()),
         Err(error) if has_capability && error.kind() == ErrorKind::PermissionDenied => {
@@ -55,9 +81,10 @@ pub(crate) fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
 
 /// Returns where this host reaches its own listener.
 pub(crate) fn local(listener: SocketAddr) -> SocketAddr {
-    match listener {
-        _ if !listener.ip().is_unspecified() => listener,
-        SocketAddr::V4(_) => (Ipv4Addr::LOCALHOST, listener.port()).into(),
-        SocketAddr::V6(_) => (Ipv6Addr::LOCALHOST, listener.port()).into(),
+    // With IPv6 turned off, `[::]` still takes IPv4, but there is no `::1`.
+    if listener.ip().is_unspecified() {
+        (Ipv4Addr::LOCALHOST, listener.port()).into()
+    } else {
+        listener
     }
 }

@@ -1,12 +1,14 @@
 //! Facts about HTTPS: the status of this host's proxy, and the certificate behind each POP's `web_url`.
 
 use std::io::ErrorKind;
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, anyhow};
 use futures_util::future::join_all;
+use mesh_identity::place::is_assigned;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -24,6 +26,7 @@ use crate::proxy::admin::{CertificateStatus, fetch_status};
 use crate::proxy::certificates::Defect;
 use crate::proxy::config::{Config, normalize};
 use crate::up::storage::DeskConfig;
+use crate::up::{addresses, dns};
 
 #[derive(Default, Serialize)]
 pub(super) struct WebFacts {
@@ -35,6 +38,10 @@ pub(super) struct WebFacts {
     pub(super) probes: Vec<Probe>,
     /// What of desk exists on only one host. Known only on the hosts of `meshctl up`.
     pub(super) desk_limits: Vec<String>,
+    /// What a host of `meshctl up` advertises, if that is private although its CA is public.
+    pub(super) private_address: Option<IpAddr>,
+    /// An AAAA record of such a host's name with an address that it does not have.
+    pub(super) foreign_ipv6: Option<IpAddr>,
 }
 
 #[derive(Serialize)]
@@ -78,6 +85,16 @@ pub(super) async fn gather(mesh: &Mesh, pops: &[PopStatus]) -> WebFacts {
             || (is_local && has_local_tls && facts.proxy_error.is_some());
         if url.scheme() == "https" && !pop.is_lost && !is_in_status {
             probes.push(probe(pop, name, url.port().unwrap_or(443), is_local, has_local_front));
+        }
+    }
+    if let Ok(Some(settings)) = Settings::load(&layout) {
+        let has_public_ca = settings.certificate.has_public_ca();
+        facts.private_address = addresses::unconfirmed_private(&settings).filter(|_| has_public_ca);
+        // A container does not have the addresses of its machine.
+        if layout.is_system() && settings.has_dns_name() {
+            let records = dns::query(settings.own_name(), FACTS_TIMEOUT).await.unwrap_or_default();
+            facts.foreign_ipv6 =
+                addresses::foreign_ipv6(&settings, &records, |ip| is_assigned(*ip));
         }
     }
     let (probes, desk_limits) = tokio::join!(join_all(probes), desk_limits(&layout, pops));

@@ -27,14 +27,17 @@ pub(crate) fn update(text: &str, keys: &[Key], earlier: &[Vec<Key>]) -> Result<U
     let mut conflicts = Vec::new();
     for key in keys {
         let Some((table, name)) = locate(&mut document, key.path) else { continue };
-        let current = table.get(name).and_then(Item::as_value).map(plain).transpose()?;
+        let current = table.get(name).and_then(|item| item.clone().into_value().ok());
+        let current = current.as_ref().map(plain).transpose()?;
         let olds: Vec<&Key> = earlier.iter().flatten().filter(|old| old.path == key.path).collect();
         // Earlier settings without this role had no such key, so nobody has removed it.
         let is_new = current.is_none() && olds.len() < earlier.len();
         let is_derived = is_new
             || current == key.value
             || olds.is_empty()
-            || olds.iter().any(|old| old.value == current);
+            || olds
+                .iter()
+                .any(|old| old.value == current || old.former.is_some() && old.former == current);
         let follow = |edited| olds.iter().fold(edited, |value, old| readdress(value, old, key));
         let wanted = if is_derived { key.value.clone() } else { current.clone().map(follow) };
         if !is_derived && wanted == current && olds.iter().any(|old| old.value != key.value) {
@@ -105,7 +108,9 @@ fn set(table: &mut dyn TableLike, name: &str, value: Option<Value>) -> Result<()
         *new.decor_mut() = old.decor().clone();
         *old = new;
     } else {
-        table.insert(name, Item::Value(new));
+        // The operator can add to `[[tables]]`, but not to an inline array of them.
+        let item = Item::Value(new).into_array_of_tables().map(Item::ArrayOfTables);
+        table.insert(name, item.unwrap_or_else(|item| item));
     }
     Ok(())
 }
@@ -185,7 +190,7 @@ mod tests {
         new.settings.ports.insert(Port::Media, 30_000);
         let text = written(&old, Role::Pop)
             .replace(
-                "\"tcp:10.0.0.5:5060\"]",
+                "\"tcp:10.0.0.5:5060\", \"tls:10.0.0.5:5061\"]",
                 "\"tls:10.0.0.5:5061\", \"udp:10.0.0.55:5060\"] # mine",
             )
             .replace("ports = \"20000-29999\"", "shared_port = 40000")
@@ -197,6 +202,34 @@ mod tests {
         }
         assert!(!text.contains("ports ="), "{text}");
         assert_eq!(conflicts, ["media.ports = \"30000-39999\""]);
+    }
+
+    #[test]
+    fn sip_over_tls_comes_and_goes_and_leaves_the_operators_certificate() {
+        let on = Host::example();
+        let mut off = on.clone();
+        off.settings.sip_tls = false;
+        let plain = written(&off, Role::Pop);
+        let text = change(&plain, Role::Pop, &off, &on).text;
+        assert!(text.contains("tls:10.0.0.5:5061") && text.contains("\n[[sip.certificate]]\n"));
+        assert!(change(&text, Role::Pop, &on, &on).changes.is_empty());
+        assert_eq!(change(&text, Role::Pop, &on, &off).text, plain);
+
+        let own = "\n[[sip.certificate]]\ncert = '/own.pem' # mine\nkey = '/own.key'\n";
+        let Update { text: kept, conflicts, .. } = change(&(plain + own), Role::Pop, &off, &on);
+        assert!(kept.ends_with(own) && conflicts.len() == 1, "{kept}");
+        assert!(change(&(text + own), Role::Pop, &on, &on).changes.is_empty());
+    }
+
+    #[test]
+    fn the_proxy_of_an_earlier_release_gains_ipv6() {
+        let host = Host::example();
+        let new = written(&host, Role::Proxy);
+        assert!(new.contains("[::]:443") && new.contains("[::]:80"), "{new}");
+        assert_eq!(change(&new.replace("[::]", "0.0.0.0"), Role::Proxy, &host, &host).text, new);
+        assert!(
+            change(&new.replace("[::]", "10.0.0.5"), Role::Proxy, &host, &host).changes.is_empty()
+        );
     }
 
     #[test]

@@ -14,11 +14,13 @@ pub(crate) struct Key {
     pub(crate) value: Option<Value>,
     /// The address in the value, which also changes within a value that the operator has edited.
     pub(crate) address: Option<IpAddr>,
+    /// What 0.4.0 derived instead, which is therefore no edit.
+    pub(crate) former: Option<Value>,
 }
 
 impl Key {
     fn new(path: &'static str, value: impl Into<Value>) -> Self {
-        Self { path, value: Some(value.into()), address: None }
+        Self { path, value: Some(value.into()), address: None, former: None }
     }
 
     fn file(path: &'static str, file: &Path) -> Self {
@@ -73,7 +75,9 @@ impl Host {
 
     fn listen_key(&self, path: &'static str, port: Port) -> Key {
         let address = self.listen(port);
-        Key::new(path, address.to_string()).with_address(address.ip())
+        let is_dual_stack = address.ip().is_unspecified() && self.settings.address.is_ipv4();
+        let former = is_dual_stack.then(|| format!("0.0.0.0:{}", address.port()).into());
+        Key { former, ..Key::new(path, address.to_string()).with_address(address.ip()) }
     }
 
     fn advertise_key(&self, path: &'static str, port: Port) -> Key {
@@ -125,20 +129,26 @@ impl Host {
             let ip = at.advertised();
             Key::new(path, ip.to_string()).with_address(ip).when(at.public.is_some())
         };
-        let [sip, overlay, admin] = match role {
-            Role::Pop => [Port::Sip, Port::Overlay, Port::PopAdmin],
-            _ => [Port::MemberSip, Port::MemberOverlay, Port::MemberAdmin],
+        let [sip, tls, overlay, admin] = match role {
+            Role::Pop => [Port::Sip, Port::SipTls, Port::Overlay, Port::PopAdmin],
+            _ => [Port::MemberSip, Port::MemberSipTls, Port::MemberOverlay, Port::MemberAdmin],
         };
         let advertised = self.advertised(overlay).ip();
-        let [sip, overlay] = [sip, overlay].map(|port| self.listen_as(role, port));
+        let [sip, tls, overlay] = [sip, tls, overlay].map(|port| self.listen_as(role, port));
+        let has_tls = self.settings.has_sip_tls();
+        let mut listen = vec![format!("udp:{sip}"), format!("tcp:{sip}")];
+        listen.extend(has_tls.then(|| format!("tls:{tls}")));
+        let pem = self.layout.sip_certificate().display().to_string();
+        let files =
+            toml::Table::from_iter(["cert", "key"].map(|key| (key.into(), pem.clone().into())));
         let (first, last) = self.media_ports(role).into_inner();
         let is_system = self.layout.is_system();
         let site = self.settings.site();
         let mut keys = vec![
             Key::new("pop.site", site.unwrap_or_default()).when(site.is_some()),
-            Key::new("sip.listen", vec![format!("udp:{sip}"), format!("tcp:{sip}")])
-                .with_address(at.local),
+            Key::new("sip.listen", listen).with_address(at.local),
             public("sip.advertise"),
+            Key::new("sip.certificate", vec![files]).when(has_tls),
             Key::new("media.address", at.local.to_string()).with_address(at.local),
             public("media.advertise"),
             Key::new("media.ports", format!("{first}-{last}")).when(is_system),
@@ -245,6 +255,8 @@ impl Host {
             Key::new("acme.email", settings.admin.as_str()).when(is_acme),
             Key::file("acme.account_key", &home.join("account.key")).when(is_acme),
             Key::file("acme.ca", &self.acme_ca()).when(has_ca),
+            Key::file("acme.sip_certificate", &self.layout.sip_certificate())
+                .when(is_acme && settings.has_sip_tls()),
         ]
     }
 }

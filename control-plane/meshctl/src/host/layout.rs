@@ -13,6 +13,9 @@ use serde::{Deserialize, Serialize};
 use super::Role;
 use crate::text;
 
+/// `ReadWritePaths=` of the proxy's unit.
+const SIP_DIR: &str = "/var/lib/voxmesh-sip";
+
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Layout {
     /// The absolute path of `--dir`.
@@ -85,6 +88,13 @@ impl Layout {
 
     pub(crate) fn ca_key(&self) -> PathBuf {
         self.home(Role::Signer).join("ca.key")
+    }
+
+    /// The POPs' copy of the certificate and key for browsers. It is in no service's directory, because the proxy
+    /// writes it and the POPs read it.
+    pub(crate) fn sip_certificate(&self) -> PathBuf {
+        let dir = self.dir.as_ref().map_or_else(|| SIP_DIR.into(), |dir| dir.join("sip"));
+        dir.join("certificate.pem")
     }
 
     pub(crate) fn environment_file(&self, role: Role) -> PathBuf {

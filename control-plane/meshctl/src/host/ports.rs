@@ -22,6 +22,7 @@ pub(crate) enum Port {
     Web,
     Http,
     Sip,
+    SipTls,
     Media,
     Control,
     Join,
@@ -37,6 +38,7 @@ pub(crate) enum Port {
     AppsAdmin,
     ProxyAdmin,
     MemberSip,
+    MemberSipTls,
     MemberOverlay,
     MemberAdmin,
 }
@@ -66,6 +68,7 @@ impl Port {
             Self::Web => (443, Role::Proxy, &[Tcp]),
             Self::Http => (80, Role::Proxy, &[Tcp]),
             Self::Sip => (5060, Role::Pop, &[Udp, Tcp]),
+            Self::SipTls => (5061, Role::Pop, &[Tcp]),
             Self::Media => (20_000, Role::Pop, &[Udp]),
             Self::Control => (API_PORT, Role::Control, &[Tcp]),
             Self::Join => (JOIN_PORT, Role::Control, &[Tcp]),
@@ -81,6 +84,7 @@ impl Port {
             Self::AppsAdmin => (9191, Role::Pop, &[Tcp]),
             Self::ProxyAdmin => (9092, Role::Proxy, &[Tcp]),
             Self::MemberSip => (5102, Role::Member(2), &[Udp, Tcp]),
+            Self::MemberSipTls => (5202, Role::Member(2), &[Tcp]),
             Self::MemberOverlay => (4602, Role::Member(2), &[Udp]),
             Self::MemberAdmin => (9502, Role::Member(2), &[Tcp]),
         }
@@ -131,7 +135,9 @@ impl Host {
     pub(crate) fn listen(&self, port: Port) -> SocketAddr {
         let ip = match port {
             Port::Web | Port::Http => self.web_ip(),
-            Port::Sip | Port::Media | Port::MemberSip => self.settings.address,
+            Port::Sip | Port::SipTls | Port::Media | Port::MemberSip | Port::MemberSipTls => {
+                self.settings.address
+            }
             Port::Control
             | Port::Join
             | Port::Overlay
@@ -164,8 +170,9 @@ impl Host {
         };
         match self.settings.address {
             _ if is_local => LOOPBACK,
-            IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-            IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+            // Plain HTTP may be guarded by a firewall that knows only IPv4.
+            IpAddr::V4(_) if !self.settings.certificate.is_local() => Ipv4Addr::UNSPECIFIED.into(),
+            _ => Ipv6Addr::UNSPECIFIED.into(),
         }
     }
 
@@ -174,6 +181,7 @@ impl Host {
             (Port::Http, Certificate::Acme { .. }) => true,
             // Port 80 stays free for the client that renews one's own certificate.
             (Port::Http, _) => self.settings.ports.contains_key(&port),
+            (Port::SipTls | Port::MemberSipTls, _) => self.settings.has_sip_tls(),
             (Port::Join, _) => self.has(Role::Signer),
             _ => true,
         };

@@ -49,6 +49,10 @@ pub(crate) struct Settings {
     pub(crate) signers: Vec<String>,
     /// Where the mesh reaches desk, if not on loopback.
     pub(crate) hook_url: Option<String>,
+    /// Whether the POPs also take SIP over TLS, with the certificate for browsers. Files of 0.4.0 lack it, and
+    /// turning it on restarts the POPs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) sip_tls: bool,
     pub(crate) certificate: Certificate,
     /// The ports that differ from their defaults.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -117,6 +121,15 @@ impl Certificate {
     pub(crate) const fn is_acme(&self) -> bool {
         matches!(self, Self::Acme { .. })
     }
+
+    pub(crate) const fn has_public_ca(&self) -> bool {
+        matches!(self, Self::Acme { ca: None, .. })
+    }
+
+    /// Whether this host has the certificate and its key.
+    pub(crate) const fn is_local(&self) -> bool {
+        !matches!(self, Self::Proxy { .. } | Self::None)
+    }
 }
 
 impl Settings {
@@ -141,6 +154,7 @@ impl Settings {
             endpoints: Vec::new(),
             signers: Vec::new(),
             hook_url: None,
+            sip_tls: true,
             certificate: Certificate::default_for(name),
             ports: BTreeMap::new(),
             backup: None,
@@ -169,6 +183,10 @@ impl Settings {
 
     pub(crate) fn addresses(&self) -> Addresses {
         Addresses::new(self.address, self.public)
+    }
+
+    pub(crate) fn has_sip_tls(&self) -> bool {
+        self.sip_tls && self.certificate.is_local() && self.roles.contains(&Role::Pop)
     }
 
     pub(crate) fn site(&self) -> Option<&str> {

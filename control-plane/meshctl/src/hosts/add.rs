@@ -8,12 +8,13 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use control_plane::config::CA_DAYS;
 use control_plane::pki::{self, LEAF_DAYS};
+use mesh_host::diagnosis::facts::is_private;
 use mesh_identity::first::{JOIN_PORT, VOTERS_WANTED, public_address};
 
 use super::file::{DeskFiles, HostFile};
 use super::inventory::{Entry, Inventory};
 use super::probe::{self, Target};
-use super::{host_of, objects};
+use super::{host_of, objects, reach};
 use crate::host::{Certificate, Detected, Host, Layout, Port, Role, Settings};
 use crate::init::label;
 use crate::script::{self, Script};
@@ -107,6 +108,7 @@ pub(crate) async fn run(args: &Add, printer: &Printer) -> Result<()> {
     file.advice = advise(&file, &inventory, &carriers);
     file.targets = targets(&run.host, &inventory, public);
     file.tokens = tokens;
+    file.reach = objects::menu_reach(&file.settings, &script).await;
     printer.raw((serde_json::to_string(&file)? + "\n").as_bytes())
 }
 
@@ -157,16 +159,7 @@ impl Add {
             "--name must be a DNS name of the new host alone, such as {region}.{}",
             own.settings.name
         );
-        let is_ipv4 = own.settings.address.is_ipv4();
-        let records =
-            Vec::from_iter(up::resolve(&name).into_iter().filter(|ip| ip.is_ipv4() == is_ipv4));
-        let public = match (self.public, records.as_slice()) {
-            (Some(public), _) | (None, &[public]) => public,
-            (None, []) => {
-                bail!("{name} has no DNS record: create one with the new host's public address")
-            }
-            (None, _) => bail!("{name} has several addresses: keep only that of the new host"),
-        };
+        let public = self.public.map_or_else(|| find_address(&name, &own.settings), Ok)?;
         for host in &inventory.hosts {
             let Entry { id: other, address, .. } = host;
             check_distinct(id, other)?;
@@ -211,6 +204,19 @@ impl Add {
         self.site.apply(&mut settings);
         up::flags::check(&settings)?;
         Ok((settings, public))
+    }
+}
+
+fn find_address(name: &str, own: &Settings) -> Result<IpAddr> {
+    let mut records = up::dns::records(name);
+    records.retain(|ip| ip.is_ipv4() == own.address.is_ipv4());
+    match *records.as_slice() {
+        [only] if is_private(only) && own.certificate.has_public_ca() => {
+            bail!(up::addresses::describe_private(name, only))
+        }
+        [only] => Ok(only),
+        [] => bail!("{name} has no DNS record: create one with the new host's public address"),
+        _ => bail!("{name} has several addresses: keep only that of the new host"),
     }
 }
 
@@ -259,14 +265,15 @@ async fn publish_desk(
     mut settings: Settings,
     script: &Script<'_>,
 ) -> Result<()> {
+    let url = settings.hook_url.clone().unwrap_or_else(|| run.host.workspace_url());
+    let reach = reach::entries(&url);
     if settings.hook_url.is_none() {
-        let url = run.host.workspace_url();
         up::hairpin::provide(&run.host, script.printer).await?;
-        if let Err(why) = probe::has_desk(&url).await {
+        if let Err(why) = probe::menu_reaches_desk(&url, &reach).await {
             bail!(
                 "the other hosts' menus will reach desk at {url}, but that fails ({why:#}): check \
-                 `meshctl doctor` and the DNS record. The root of a private CA belongs into \
-                 /usr/local/share/ca-certificates on every host, followed by update-ca-certificates"
+                 `meshctl doctor` and the DNS record, and that /etc/hosts does not give the name 127.0.0.1. \
+                 The root of a private CA belongs into /usr/local/share/ca-certificates on every host, followed by update-ca-certificates"
             );
         }
         settings.hook_url = Some(url);
@@ -278,8 +285,7 @@ async fn publish_desk(
     let Host { layout, settings } = &run.host;
     let from = format!("http://{}", run.host.listen(Port::Desk));
     let to = run.host.hook_url();
-    objects::move_hooks(&settings.tenant, [&from, &to], &up::resolve(&settings.name), script)
-        .await?;
+    objects::move_hooks(&settings.tenant, [&from, &to], &reach, script).await?;
     // Storing this file again must not bring the old URLs back.
     let path = layout.home(Role::Desk).join("menu.toml");
     if path.exists() {
@@ -351,6 +357,7 @@ fn pack(own: &Host, settings: Settings, public: IpAddr) -> Result<HostFile> {
         proxy,
         tokens: BTreeMap::new(),
         targets: Vec::new(),
+        reach: Vec::new(),
         advice: Vec::new(),
         settings: new.settings,
     };

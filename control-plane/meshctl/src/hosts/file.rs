@@ -31,6 +31,9 @@ pub(super) struct HostFile {
     pub(super) desk: Option<DeskFiles>,
     /// The listeners of the other hosts that are up.
     pub(super) targets: Vec<Target>,
+    /// That of the menu, with which the host tests its way to desk.
+    #[serde(default)]
+    pub(super) reach: Vec<String>,
     /// What remains to be done after joining.
     pub(super) advice: Vec<String>,
 }

@@ -55,7 +55,7 @@ pub(crate) async fn run(args: &Join, printer: &Printer) -> Result<()> {
     up::check_machine(&layout, false)?;
     let _lock = up::lock(&layout)?;
     let mut settings = args.apply(merge(&file, &layout)?)?;
-    up::settle(&mut settings, true, printer)?;
+    up::settle(&mut settings, up::Occasion::First, printer)?;
     let public = settings.addresses().advertised();
     ensure!(
         public == file.public,
@@ -116,6 +116,10 @@ fn merge(file: &HostFile, layout: &Layout) -> Result<Settings> {
     settings.roles.retain(is_installed);
     settings.roles.extend(new.roles);
     settings.hook_url = new.hook_url;
+    if new.public.is_some() {
+        settings.public = new.public;
+        settings.detected.remove(&Detected::Public);
+    }
     settings.site = new.site.or(settings.site);
     settings.members = new.members.or(settings.members);
     if !has(Role::Control) {
@@ -169,7 +173,12 @@ async fn start(run: &mut Run<'_>, file: &HostFile, printer: &Printer) -> Result<
     }
     run.wait_for_certificate().await?;
     let url = run.host.hook_url();
-    if let Err(why) = probe::has_desk(&url).await {
+    let mut reach = file.reach.clone();
+    if run.host.has(Role::Desk) && run.host.has_operator() {
+        // `converge` has added these.
+        reach.extend(super::reach::entries(&url));
+    }
+    if let Err(why) = probe::menu_reaches_desk(&url, &reach).await {
         note(&format!(
             "warning: this host cannot reach desk at {url} ({why:#}). Until it can, its callers are \
              not looked up, and their events wait on its disk"

@@ -9,6 +9,7 @@ mod inventory;
 pub(crate) mod join;
 pub(crate) mod objects;
 pub(crate) mod probe;
+pub(crate) mod reach;
 mod remove;
 
 use anyhow::Result;

@@ -1,7 +1,5 @@
 //! What a new host changes in the mesh's objects. Each step keeps everything else, and can be repeated.
 
-use std::net::IpAddr;
-
 use anyhow::Result;
 use mesh_storage::http::Reach;
 use prost::Message as _;
@@ -58,8 +56,8 @@ pub(crate) async fn extend_to_members(host: &Settings, script: &Script<'_>) -> R
         let names = Vec::from_iter(new.clone().map(String::as_str)).join(", ");
         let settings = Vec::from_iter(new.map(|id| format!("pops+={id}"))).join(" ");
         let command = format!("trunks set {name} {settings}");
-        let condition = if script::text(trunk, "/transport") == "tls" {
-            "It needs a TLS listener and a certificate at each member. Once they have both"
+        let condition = if script::text(trunk, "/transport") == "tls" && !host.has_sip_tls() {
+            "It needs a TLS listener at each member, which `meshctl up --sip-tls` adds. Once they have one"
         } else if trunk["max_calls"].as_u64().is_some_and(|limit| limit > 0) {
             "Its members divide its max_calls. Once the carrier sends calls to all of them"
         } else {
@@ -94,18 +92,18 @@ pub(super) async fn extend_regions(new: &Settings, script: &Script<'_>) -> Resul
     Ok(())
 }
 
-/// Makes the tenant's apps reach desk at the origin `to`, which leads to `addresses`.
-pub(super) async fn move_hooks(
+/// Makes the tenant's apps reach desk at the origin `to`, which needs these entries of `reach`.
+pub(crate) async fn move_hooks(
     tenant: &str,
     [from, to]: [&str; 2],
-    addresses: &[IpAddr],
+    reach: &[String],
     script: &Script<'_>,
 ) -> Result<()> {
     let all = script.read("apps list --all").await?;
     for listed in script::list(&all, "").iter().filter(|it| script::text(it, "/tenant") == tenant) {
         let name = script::text(listed, "/id");
         let stored = store::fetch(name, false, script.mesh).await?.app.unwrap_or_default();
-        let app = with_origin(stored.clone(), [from, to], addresses)?;
+        let app = with_origin(stored.clone(), [from, to], reach)?;
         if app != stored {
             let write = Write { request_id: None, dry_run: false };
             store::put(App { secrets: Vec::new(), ..app }, &write, script.mesh).await?;
@@ -115,7 +113,13 @@ pub(super) async fn move_hooks(
     Ok(())
 }
 
-fn with_origin(mut app: App, [from, to]: [&str; 2], addresses: &[IpAddr]) -> Result<App> {
+/// Returns the `reach` of the menu that `up` has created, which the operator may have deleted.
+pub(super) async fn menu_reach(settings: &Settings, script: &Script<'_>) -> Vec<String> {
+    let stored = store::fetch(&settings.menu(), false, script.mesh).await.ok();
+    stored.and_then(|stored| stored.app).map(|app| app.reach).unwrap_or_default()
+}
+
+fn with_origin(mut app: App, [from, to]: [&str; 2], reach: &[String]) -> Result<App> {
     let mut urls =
         vec![&mut app.url, &mut app.fallback_url, &mut app.status_url, &mut app.events_url];
     if let Some(menu) = &mut app.menu {
@@ -132,11 +136,10 @@ fn with_origin(mut app: App, [from, to]: [&str; 2], addresses: &[IpAddr]) -> Res
         }
         uses_desk |= url.starts_with(&format!("{to}/"));
     }
-    // A name alone never leads an app into a private network.
     let url = to.parse()?;
-    for address in addresses.iter().filter(|_| uses_desk) {
-        if !(Reach { entries: &app.reach, urls: &[to.to_owned()] }).allows(&url, *address) {
-            app.reach.push(address.to_string());
+    for entry in reach.iter().filter(|_| uses_desk) {
+        if !(Reach { entries: &app.reach, urls: &[] }).allows(&url, entry.parse()?) {
+            app.reach.push(entry.clone());
         }
     }
     Ok(app)
@@ -163,7 +166,7 @@ mod tests {
 
     #[test]
     fn only_the_urls_of_desk_change_and_a_private_address_becomes_reachable() {
-        let addresses = [[203, 0, 113, 5].into(), [10, 0, 0, 5].into()];
+        let addresses = ["10.0.0.5".to_owned()];
         let moved = with_origin(app(ORIGINS[0]), ORIGINS, &addresses).unwrap();
         assert_eq!(moved, App { reach: vec!["10.0.0.5".into()], ..app(ORIGINS[1]) });
         assert_eq!(with_origin(moved.clone(), ORIGINS, &addresses).unwrap(), moved);

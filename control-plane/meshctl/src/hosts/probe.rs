@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use mesh_storage::http::{self, Reach};
+use object_store::client::HttpClient;
 use serde::{Deserialize, Serialize};
 use tokio::net::{TcpStream, UdpSocket, lookup_host};
 use tokio::time::timeout;
@@ -56,14 +58,27 @@ async fn ask_quic(address: &str) -> Result<()> {
 }
 
 pub(crate) async fn has_desk(origin: &str) -> Result<()> {
-    let status = ask_desk(origin).await?;
+    check_status(ask_desk(origin).await?)
+}
+
+/// Asks as an application node would for a menu with these entries of `reach`.
+pub(super) async fn menu_reaches_desk(origin: &str, entries: &[String]) -> Result<()> {
+    let client = http::proxied_client_within(TIMEOUT, Reach { entries, urls: &[origin.into()] });
+    check_status(fetch_health(&client, origin).await?)
+}
+
+fn check_status(status: hyper::StatusCode) -> Result<()> {
     ensure!(status.is_success(), "it answers {status}");
     Ok(())
 }
 
-/// Asks desk behind an origin as an application node would, with the CAs of the system.
+/// Asks desk behind an origin, with the CAs of the system.
 pub(crate) async fn ask_desk(origin: &str) -> Result<hyper::StatusCode> {
+    fetch_health(&http::client(TIMEOUT), origin).await
+}
+
+async fn fetch_health(client: &HttpClient, origin: &str) -> Result<hyper::StatusCode> {
     let request = hyper::Request::get(format!("{origin}/healthz")).body(Vec::new().into())?;
-    let response = mesh_storage::http::client(TIMEOUT).execute(request).await;
+    let response = client.execute(request).await;
     Ok(response.map_err(|error| anyhow!("{}", anyhow!(error).root_cause()))?.status())
 }

@@ -79,6 +79,8 @@ pub(super) struct Acme {
     pub(super) email: Option<String>,
     account_key: Option<PathBuf>,
     pub(super) ca: Option<PathBuf>,
+    /// Where the POP gets a copy of the first name's key and certificate.
+    pub(super) sip_certificate: Option<PathBuf>,
 }
 
 fn state_dir() -> PathBuf {
@@ -119,7 +121,10 @@ impl Config {
         let mut seen = BTreeSet::new();
         config.names.retain(|name| seen.insert(name.clone()));
         let tls = config.tls.iter_mut().flat_map(|tls| [&mut tls.cert, &mut tls.key]);
-        let acme = config.acme.iter_mut().flat_map(|acme| [&mut acme.account_key, &mut acme.ca]);
+        let acme = config
+            .acme
+            .iter_mut()
+            .flat_map(|acme| [&mut acme.account_key, &mut acme.ca, &mut acme.sip_certificate]);
         for file in tls.chain(acme.flatten()).chain([&mut config.data_dir]) {
             *file = dir.join(&file);
         }

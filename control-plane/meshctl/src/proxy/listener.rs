@@ -18,7 +18,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use mesh_host::http::plain;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
@@ -27,8 +27,6 @@ use super::metrics::Reason;
 use super::route::{self, Peer};
 use super::{Proxy, forward};
 
-/// After a restart, all browsers reconnect at once.
-const BACKLOG: u32 = 4_096;
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// For the head of each request, including the idle time before it.
@@ -46,16 +44,8 @@ pub(super) enum Port {
 }
 
 pub(super) fn bind(key: &str, address: SocketAddr) -> Result<TcpListener> {
-    let listen = || {
-        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-        if address.is_ipv6() {
-            SockRef::from(&socket).set_only_v6(false)?;
-        }
-        socket.set_reuseaddr(true)?;
-        socket.bind(address)?;
-        socket.listen(BACKLOG)
-    };
-    listen().map_err(|error| anyhow!(crate::listen::explain(key, address, &error)))
+    let listener = crate::listen::bind(address).and_then(TcpListener::from_std);
+    listener.map_err(|error| anyhow!(crate::listen::explain(key, address, &error)))
 }
 
 /// Serves until the process ends.

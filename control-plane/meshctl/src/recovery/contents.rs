@@ -67,7 +67,7 @@ pub(super) struct Contents<'a> {
     host: &'a Host,
     pub(super) others: Vec<Other>,
     pub(super) left_out: Vec<String>,
-    /// What the mesh's and desk's own backups replace, and the backups themselves.
+    /// What the mesh's and desk's own backups replace, the backups themselves, and the copy of the certificate.
     excluded: Vec<PathBuf>,
     pop_data: Vec<PathBuf>,
     /// The user and group of each service's directory.
@@ -84,7 +84,11 @@ impl<'a> Contents<'a> {
             host,
             others: Vec::new(),
             left_out: Vec::new(),
-            excluded: target.map(Path::to_owned).into_iter().chain([super::home(layout)]).collect(),
+            excluded: target
+                .map(Path::to_owned)
+                .into_iter()
+                .chain([super::home(layout), layout.sip_certificate()])
+                .collect(),
             pop_data: Vec::new(),
             owners: host.roles().filter(|_| layout.is_system()).filter_map(owner).collect(),
         };

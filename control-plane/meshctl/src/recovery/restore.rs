@@ -410,7 +410,7 @@ impl Restore {
             name.clone_into(&mut settings.name);
             settings.host_name = None;
         }
-        up::settle(&mut settings, false, printer)?;
+        up::settle(&mut settings, up::Occasion::Restore, printer)?;
         Ok(settings)
     }
 

@@ -1,6 +1,7 @@
-//! The certificate for browsers: copied for the proxy, self-signed, or ordered by the proxy.
+//! The certificate for browsers and carriers: copied for the proxy and the POPs, self-signed, or ordered by the proxy.
 
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail};
@@ -11,7 +12,7 @@ use rustls::pki_types::ServerName;
 use rustls::server::ParsedCertificate;
 
 use super::Run;
-use crate::host::{Certificate, Port, Role};
+use crate::host::{Certificate, Host, Layout, Port, Role};
 use crate::proxy::admin::{CertificateState, fetch_status};
 use crate::text;
 
@@ -31,8 +32,34 @@ impl Run<'_> {
         }
     }
 
-    /// The proxy notices a new file by itself.
+    /// The proxy and the POPs notice a new file by themselves.
     pub(super) fn install_certificate(&self) -> Result<()> {
+        self.install_for_proxy()?;
+        if self.host.settings.has_sip_tls() { self.install_for_pops() } else { Ok(()) }
+    }
+
+    fn install_for_pops(&self) -> Result<()> {
+        let Host { layout, settings } = &self.host;
+        let file = layout.sip_certificate();
+        let dir = file.parent().unwrap_or(&file);
+        if layout.is_system() {
+            // Set-group-ID gives the proxy's files the POPs' group.
+            let flags = ["-d", "-m", "2750", "-o", Role::Proxy.user(), "-g", Role::Pop.user()];
+            super::output(Command::new("install").args(flags).arg(dir))?;
+        } else {
+            mesh_host::durable::create_dir(dir, 0o700)
+                .with_context(|| format!("{} cannot be created", dir.display()))?;
+        }
+        let pem = match self.host.web_certificate() {
+            Some(own) => Layout::read_owned(&own)?,
+            None if file.exists() => return Ok(()),
+            // A POP must start before the CA has answered. The proxy then replaces this.
+            None => pki::self_signed(settings.own_name())?,
+        };
+        layout.write(None, &file, &pem, 0o640)
+    }
+
+    fn install_for_proxy(&self) -> Result<()> {
         let host = &self.host;
         let file = host.web_certificate().unwrap_or_else(|| host.acme_ca());
         let age = file.metadata().and_then(|found| found.modified()).ok().map(|at| at.elapsed());

@@ -74,6 +74,11 @@ pub(crate) struct Up {
         group = "source", help_heading = CERTIFICATE)]
     behind_proxy: Vec<String>,
 
+    /// Also use the certificate for SIP over TLS on port 5061 [default: true; false on a host from 0.4.0]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true",
+        help_heading = CERTIFICATE)]
+    sip_tls: Option<bool>,
+
     #[command(flatten)]
     site: SiteFlags,
 
@@ -139,6 +144,12 @@ impl Up {
             settings.detected.remove(&Detected::Public);
         }
         settings.certificate = self.certificate(&settings)?;
+        settings.sip_tls = self.sip_tls.unwrap_or(settings.sip_tls);
+        ensure!(
+            self.sip_tls != Some(true) || settings.certificate.is_local(),
+            "--sip-tls needs a certificate on this host, which has none with --behind-proxy or the name \
+             localhost: see docs/guides/sip-tls.md"
+        );
         self.backups.apply(&mut settings)?;
         self.site.apply(&mut settings);
         check(&settings)?;
@@ -375,6 +386,7 @@ mod tests {
             ("--cert a.pem", "--key"),
             ("--name 192.0.2.1 --acme", "needs a DNS name"),
             ("--region eu", "--region is home"),
+            ("--behind-proxy 127.0.0.1 --sip-tls", "--sip-tls needs a certificate"),
         ] {
             let error = format!("{:#}", after(&[FIRST, line]).err().unwrap());
             assert!(error.contains(expected), "{line}: {error}");

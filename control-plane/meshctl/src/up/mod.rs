@@ -3,10 +3,11 @@
 //! Every step first looks at what exists, so a run that was killed anywhere continues with the next one, and a
 //! run with nothing to do changes nothing.
 
-mod addresses;
+pub(crate) mod addresses;
 mod backups;
 mod certificate;
 mod configs;
+pub(crate) mod dns;
 pub(crate) mod flags;
 pub(crate) mod hairpin;
 mod objects;
@@ -21,7 +22,7 @@ mod systemd;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-pub(crate) use addresses::{resolve, settle};
+pub(crate) use addresses::{Occasion, settle};
 use anyhow::{Context as _, Result};
 pub(crate) use flags::{Up, country};
 pub(crate) use preflight::{check_machine, check_user};
@@ -31,6 +32,8 @@ pub(crate) use services::output;
 use self::supervisor::Supervisor;
 use crate::connect::Mesh;
 use crate::host::{Host, Layout, Role, Settings, State};
+use crate::hosts::objects::move_hooks;
+use crate::script::Script;
 use crate::table::Printer;
 
 /// Long enough for a control node to start and elect itself on a busy host.
@@ -58,7 +61,9 @@ pub(crate) async fn run(up: Up, printer: &Printer) -> Result<()> {
     let mut settings = up.settings(stored.as_ref(), &layout)?;
     let state = State::load(&layout)?;
     let is_new_name = stored.as_ref().is_none_or(|old| old.own_name() != settings.own_name());
-    settle(&mut settings, is_new_name || !state.is_finished, printer)?;
+    let occasion =
+        if is_new_name || !state.is_finished { Occasion::First } else { Occasion::Later };
+    settle(&mut settings, occasion, printer)?;
     let mut run = Run::new(Host { layout, settings }, printer)?;
     run.storage = up.storage;
     run.is_backup_target_given = up.backups.has_target();
@@ -130,10 +135,25 @@ impl<'a> Run<'a> {
         let is_public = self.host.settings.hook_url.is_some() && self.host.has(Role::Desk);
         if is_public && self.supervisor.is_none() {
             hairpin::provide(&self.host, self.printer).await?;
+            self.extend_reach(&mesh).await;
         }
         self.schedule_backups()?;
         self.state.applied = vec![self.host.clone()];
         self.save_state()
+    }
+
+    /// Lets the menus reach desk at the addresses that its name has on this machine, which may be a new one.
+    async fn extend_reach(&self, mesh: &Mesh) {
+        let url = self.host.hook_url();
+        let reach = crate::hosts::reach::entries(&url);
+        if reach.is_empty() || !self.host.has_operator() {
+            return;
+        }
+        let script = Script { mesh, printer: self.printer, dry_run: false };
+        let tenant = &self.host.settings.tenant;
+        if let Err(error) = move_hooks(tenant, [&url, &url], &reach, &script).await {
+            crate::table::note(&format!("warning: the menus may not reach desk: {error:#}"));
+        }
     }
 
     async fn in_foreground(mut self) -> Result<()> {

@@ -1,7 +1,7 @@
 //! What must hold before `up` changes anything.
 
 use std::io::{self, ErrorKind};
-use std::net::{TcpListener, UdpSocket};
+use std::net::UdpSocket;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -124,7 +124,7 @@ fn check_space(home: &Path) -> Result<()> {
 async fn wait_until_free(listener: &Listener, deadline: Instant) -> Result<()> {
     loop {
         let bound = match listener.protocol {
-            Protocol::Tcp => TcpListener::bind(listener.address).map(drop),
+            Protocol::Tcp => crate::listen::bind(listener.address).map(drop),
             Protocol::Udp => UdpSocket::bind(listener.address).map(drop),
         };
         match bound {

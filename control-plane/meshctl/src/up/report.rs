@@ -30,7 +30,9 @@ pub(crate) fn firewall(host: &Host) -> Vec<Rule> {
         (Port::Web, "TCP", browsers, "the workspace"),
         (Port::Media, "UDP", "anywhere", "audio"),
         (Port::Sip, "UDP, TCP", "your carriers", "SIP"),
+        (Port::SipTls, "TCP", "your carriers", "SIP over TLS"),
         (Port::MemberSip, "UDP, TCP", "your carriers", "SIP of the further members"),
+        (Port::MemberSipTls, "TCP", "your carriers", "SIP over TLS of the further members"),
         (Port::Control, "TCP", others, "the control plane"),
         (Port::Join, "TCP", others, "joining"),
         (Port::Overlay, "UDP", others, "calls between hosts"),
@@ -42,7 +44,9 @@ pub(crate) fn firewall(host: &Host) -> Vec<Rule> {
     let rule = |(port, protocol, from, purpose)| {
         let last = match port {
             Port::Media => *host.media_ports(host.last_pop()).end(),
-            Port::MemberSip | Port::MemberOverlay => host.listen_as(host.last_pop(), port).port(),
+            Port::MemberSip | Port::MemberSipTls | Port::MemberOverlay => {
+                host.listen_as(host.last_pop(), port).port()
+            }
             _ => host.port(port),
         };
         let last = (last > host.port(port)).then(|| format!("-{last}"));

@@ -12,17 +12,22 @@ use crate::connect::Mesh;
 use crate::host::{Host, Layout, Role, Settings};
 use crate::recovery;
 use crate::table::note;
-use crate::up::running;
+use crate::up::{addresses, running};
 
 /// How many backups are kept on the host itself if there is no daily target.
 const BACKUPS_KEPT: &str = "2";
 /// An upgrade that is resumed later than this takes a new backup.
 const BACKUP_AGE_MAX: Duration = Duration::from_hours(24);
 
-/// Returns this machine's host if it belongs to that mesh.
+/// Returns this machine's host if it belongs to that mesh, and warns of an address that 0.4.0 may have got wrong.
 pub(super) fn find(mesh: &Mesh) -> Result<Option<Host>> {
     let Some(layout) = Layout::of(&mesh.files().cert) else { return Ok(None) };
-    Ok(Settings::load(&layout)?.map(|settings| Host { layout, settings }))
+    let Some(settings) = Settings::load(&layout)? else { return Ok(None) };
+    if let Some(address) = addresses::unconfirmed_private(&settings) {
+        let problem = addresses::describe_private(settings.own_name(), address);
+        note(&format!("warning: after the upgrade, run `meshctl up`, because {problem}"));
+    }
+    Ok(Some(Host { layout, settings }))
 }
 
 fn is_replaced(host: &Host, role: Role) -> Option<bool> {

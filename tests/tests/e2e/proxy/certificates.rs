@@ -55,7 +55,7 @@ fn a_certificate_renews_under_an_open_socket_while_another_host_gets_the_challen
             .write("/run/second.toml", &format!("{second}{}", ACME.replace("14000", "14001")))?;
         site.start("second", &["meshctl", "proxy", "/run/second.toml"])?;
         site.until("curl -s 127.0.0.2")?;
-        site.start_proxy(&example_with(ACME).replace("0.0.0.0", "127.0.0.1"))?;
+        site.start_proxy(&example_with(ACME).replace("[::]", "127.0.0.1"))?;
         site.until_status(NAME, r#".state == "valid""#)?;
         let client = Client::https(NAME, &root);
         let mut socket = client.websocket("/centre/v1")?;
@@ -88,7 +88,7 @@ fn a_wrong_record_is_named_and_the_console_is_ordered_only_once_it_resolves() ->
         let root = start_pebble(site, 3_600)?;
         upstream::start(&["desk", "console"])?;
         let config = example_with(ACME);
-        site.start_proxy(&config.replace("0.0.0.0", "127.0.0.2").replace("\nconsole_name", "\n#"))?;
+        site.start_proxy(&config.replace("[::]", "127.0.0.2").replace("\nconsole_name", "\n#"))?;
         site.until_status(
             NAME,
             r#".state == "failed" and (.error | test("127.0.0.1:80.*A and AAAA"))"#,

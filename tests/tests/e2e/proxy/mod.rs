@@ -185,7 +185,7 @@ fn a_check_fails_exactly_when_the_service_could_not_start() -> Result<()> {
         all_refuse(site, "tls.cert")?;
         site.host.run(&format!("chown voxmesh-proxy {WEB_PEM}"))?;
         let web_server = TcpListener::bind("127.0.0.1:80")?;
-        all_refuse(site, "http_listen: cannot use 0.0.0.0:80: another program")?;
+        all_refuse(site, "http_listen: cannot use [::]:80: another program")?;
         drop(web_server);
         site.host.run(&checks.join("\n"))?;
         site.start_proxy(&example_with(OWN_CERTIFICATE))?;

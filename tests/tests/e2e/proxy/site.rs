@@ -54,7 +54,7 @@ pub(super) fn example_with(certificates: &str) -> String {
 
 /// The same for plain HTTP on port 8000.
 pub(super) fn plain_example() -> String {
-    example_with("").replace("0.0.0.0:443", "127.0.0.1:8000").replace("\nhttp_listen", "\n#")
+    example_with("").replace("[::]:443", "127.0.0.1:8000").replace("\nhttp_listen", "\n#")
 }
 
 impl Site {

@@ -1,5 +1,7 @@
 //! Rules about the HTTPS port that browsers use.
 
+use std::net::IpAddr;
+
 use mesh_host::diagnosis::Finding;
 
 use crate::doctor::web::{Probe, WebFacts};
@@ -9,6 +11,8 @@ use crate::proxy::certificates::Defect;
 pub(super) fn judge(facts: &WebFacts) -> Vec<Finding> {
     let local = facts.proxy_error.iter().map(|error| proxy_down(error));
     let local = local.chain(facts.certificates.iter().filter_map(own_certificate));
+    let local = local.chain(facts.private_address.map(private_address));
+    let local = local.chain(facts.foreign_ipv6.map(foreign_ipv6));
     let local = local.map(|one| one.at(facts.local_pop.as_deref().unwrap_or_default()));
     local.chain(facts.probes.iter().filter_map(probed)).collect()
 }
@@ -21,6 +25,25 @@ fn proxy_down(error: &str) -> Finding {
          With `meshctl up --dir`, see the output of that command.",
     )
     .because(error.to_owned())
+}
+
+fn private_address(address: IpAddr) -> Finding {
+    Finding::new(
+        "host_address_private",
+        "This host advertises a private address, so calls from the internet have no audio.",
+        "Run `meshctl up --public IP` with its public address, or with the private one if all carriers \
+         and agents reach that.",
+    )
+    .because(format!("it advertises {address}, and has its certificate from a public CA"))
+}
+
+fn foreign_ipv6(address: IpAddr) -> Finding {
+    Finding::new(
+        "web_ipv6_elsewhere",
+        "This host's name has an IPv6 address that the host lacks, and browsers and CAs try it first.",
+        "Correct or remove the AAAA record, or give the host that address.",
+    )
+    .because(format!("AAAA {address}"))
 }
 
 fn own_certificate(status: &CertificateStatus) -> Option<Finding> {

@@ -7,6 +7,7 @@ use instant_acme::{
     Account, AuthorizationStatus, ChallengeType, Error, Identifier, Key, NewOrder, Order,
     OrderStatus, RetryPolicy,
 };
+use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_RSA_SHA256, RsaKeySize};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -34,7 +35,11 @@ pub(super) struct Failure {
 }
 
 impl Acme {
-    pub(super) async fn order(&self, name: &str) -> Result<IssuedCertificate, Failure> {
+    pub(super) async fn order(
+        &self,
+        name: &str,
+        is_rsa: bool,
+    ) -> Result<IssuedCertificate, Failure> {
         let client = self.client.for_order();
         let mut has_ordered = false;
         let attempt = async {
@@ -43,7 +48,11 @@ impl Acme {
             let mut order = account.new_order(&NewOrder::new(&names)).await?;
             has_ordered = true;
             authorize(&mut order).await?;
-            let key = order.finalize().await?;
+            let key = if is_rsa {
+                finalize_with_rsa(&mut order, name).await
+            } else {
+                order.finalize().await
+            }?;
             let pem = key + &order.poll_certificate(&POLLING).await?;
             let certificate = parse(&pem).map_err(|error| Error::Other(error.into()))?;
             Ok(IssuedCertificate { certificate, pem })
@@ -94,6 +103,21 @@ impl Acme {
         let detail = crate::excerpt::shorten(detail).replace(char::is_control, " ");
         format!("The CA refused {name} ({kind}): {}. {fix}", detail.trim_end_matches('.'))
     }
+}
+
+/// Returns the new key as PEM.
+async fn finalize_with_rsa(order: &mut Order, name: &str) -> Result<String, Error> {
+    let names = [name.to_owned()];
+    let generate = || {
+        let key = KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_2048)?;
+        let mut params = CertificateParams::new(names)?;
+        params.distinguished_name = DistinguishedName::new();
+        anyhow::Ok((params.serialize_request(&key)?, key.serialize_pem()))
+    };
+    let generated = tokio::task::block_in_place(generate);
+    let (request, key) = generated.map_err(|error| Error::Other(error.into()))?;
+    order.finalize_csr(request.der()).await?;
+    Ok(key)
 }
 
 /// Returns the type and detail of a problem, unless it is the CA's own (RFC 8555 §6.7).

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use mesh_host::files;
 use mesh_identity::renew::Validity;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -27,7 +28,11 @@ pub(super) struct Renewal {
     proxy: Arc<Proxy>,
     name: String,
     path: PathBuf,
+    /// The POP's copy. Its key is RSA, because Microsoft Teams and older SBCs take no other.
+    sip_copy: Option<PathBuf>,
     validity: Option<Validity>,
+    /// The stored certificate is from before there was a `sip_copy`.
+    needs_rsa: bool,
     /// A certificate in use that could not be written yet.
     unsaved: Option<String>,
     backoff: Backoff,
@@ -57,10 +62,17 @@ impl Backoff {
 
 impl Renewal {
     pub(super) fn load(proxy: Arc<Proxy>, name: String, path: PathBuf) -> Self {
+        let config = &proxy.config;
+        let sip_copy = config.acme.as_ref().and_then(|acme| acme.sip_certificate.clone());
+        let sip_copy = sip_copy.filter(|_| config.names.first() == Some(&name));
         let mut validity = None;
-        match crate::text::read(&path).and_then(|pem| order::parse(&pem)) {
-            Ok(certificate) => {
+        let mut needs_rsa = false;
+        let mut unsaved = None;
+        match crate::text::read(&path).and_then(|pem| Ok((order::parse(&pem)?, pem))) {
+            Ok((certificate, pem)) => {
                 validity = Some(certificate.validity);
+                needs_rsa = sip_copy.is_some() && !certificate.is_rsa();
+                unsaved = sip_copy.is_some().then_some(pem);
                 proxy.certificates.set(&name, certificate, None);
             }
             Err(error) if path.exists() => {
@@ -69,7 +81,8 @@ impl Renewal {
             Err(_) => {}
         }
         let next_order = Instant::now();
-        Self { proxy, name, path, validity, unsaved: None, backoff: Backoff::default(), next_order }
+        let backoff = Backoff::default();
+        Self { proxy, name, path, sip_copy, validity, needs_rsa, unsaved, backoff, next_order }
     }
 
     pub(super) async fn run(mut self, mut retry: watch::Receiver<()>) {
@@ -96,10 +109,11 @@ impl Renewal {
     }
 
     fn time_to_order(&self) -> Duration {
-        let until_due = self.validity.map_or(Duration::ZERO, |validity| {
-            let left = u64::try_from(validity.left(SystemTime::now())).unwrap_or(0);
-            Duration::from_secs(left).saturating_sub(lifetime(validity) / 3)
-        });
+        let until_due =
+            self.validity.filter(|_| !self.needs_rsa).map_or(Duration::ZERO, |validity| {
+                let left = u64::try_from(validity.left(SystemTime::now())).unwrap_or(0);
+                Duration::from_secs(left).saturating_sub(lifetime(validity) / 3)
+            });
         until_due.max(self.next_order.saturating_duration_since(Instant::now()))
     }
 
@@ -117,12 +131,13 @@ impl Renewal {
             self.next_order = Instant::now() + CHECK_INTERVAL;
             return;
         }
-        let outcome = acme.order(&name).await;
+        let outcome = acme.order(&name, self.sip_copy.is_some()).await;
         metrics.count_order(outcome.is_ok());
         match outcome {
             Ok(IssuedCertificate { certificate, pem }) => {
                 tracing::info!(name, "got a new certificate");
                 self.validity = Some(certificate.validity);
+                self.needs_rsa = false;
                 self.unsaved = Some(pem);
                 self.backoff = Backoff::default();
                 // With a clock that is far ahead, each new certificate would be due at once.
@@ -141,15 +156,25 @@ impl Renewal {
     }
 
     fn save(&mut self) -> Option<Problem> {
-        let Err(error) = store(&self.path, self.unsaved.as_ref()?) else {
+        let pem = self.unsaved.as_ref()?;
+        let differs = |path: &&PathBuf| crate::text::read(path).ok().as_ref() != Some(pem);
+        let own = Some(&self.path).filter(differs).and_then(|path| {
+            let fix = "correct the owner of data_dir, before a restart orders it again";
+            Some((path, store(path, pem).err()?, fix))
+        });
+        let copy = self.sip_copy.as_ref().filter(differs).and_then(|path| {
+            let fix = "let the proxy write to that directory, as `meshctl up` does. The POP keeps its old one";
+            Some((path, files::write(path, pem.as_bytes(), 0o640).err()?, fix))
+        });
+        let Some((path, error, fix)) = own.or(copy) else {
             self.unsaved = None;
             return None;
         };
         let text = format!(
             "The certificate of {} is in use, but cannot be written to {}: {error}. Free some space \
-             or correct the owner of data_dir, before a restart orders it again.",
+             or {fix}.",
             self.name,
-            self.path.display()
+            path.display()
         );
         tracing::error!("{text}");
         Some(Problem::Failed(text))
