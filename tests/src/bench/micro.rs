@@ -9,8 +9,8 @@ use chaos::endpoint::tape;
 use chaos::speech::Voice;
 use pop_media::codec::{Codec, Decoder, Encoder, EncoderConfig, NoiseSuppressor, ulaw_decode};
 use pop_media::media::{
-    Age, Direction, Format, Lane, LegParams, Media, MediaCommand, MediaConfig, MediaPeer, Received,
-    Stream, Tap, Verdict,
+    Age, Format, Lane, LegParams, Media, MediaCommand, MediaConfig, MediaPeer, Received, Stream,
+    Tap, Verdict,
 };
 use pop_media::rtp::Header;
 use pop_media::srtp::{Inbound, KeySource, Outbound, Profile, SrtpKeys, TRAILER_BYTES_MAX};
@@ -87,27 +87,8 @@ fn address(leg: u64) -> SocketAddr {
 fn open(media: &mut Media, leg: u64, codec: Codec, srtp: Option<SrtpKeys>) {
     let id = LegId(leg);
     let payload_type = codec.offered_payload_type();
-    let params = LegParams {
-        remote_rtp: Some(address(leg)),
-        remote_rtcp: None,
-        remote_ssrc: None,
-        trusted: Vec::new(),
-        rtcp_mux: false,
-        rtcp_xr: false,
-        codec: Format { codec, payload_type, ptime_ms: 20, fmtp: None },
-        others: Vec::new(),
-        telephone_event: None,
-        other_events: Vec::new(),
-        offered_codec: None,
-        keys_by_info: false,
-        comfort_noise: None,
-        redundant: None,
-        offered_redundant: None,
-        copies: false,
-        suppress_noise: false,
-        direction: Direction::SendRecv,
-        srtp: srtp.map(Box::new),
-    };
+    let format = Format { codec, payload_type, ptime_ms: 20, fmtp: None };
+    let params = LegParams { srtp: srtp.map(Box::new), ..LegParams::new(address(leg), format) };
     let local = address(leg);
     media.handle_command(&MediaCommand::OpenLeg { leg: id, local }, Instant::ZERO);
     media.handle_command(&MediaCommand::SetLeg { leg: id, params }, Instant::ZERO);

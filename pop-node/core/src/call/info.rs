@@ -151,13 +151,13 @@ impl Session {
     /// Passes an INFO on to the near peer.
     pub(super) fn pass_info(&mut self, info: CallInfo, turn: &mut Turn<'_>) {
         let leg = &turn.half.leg;
-        let has_events = leg
-            .media
-            .agreed
-            .is_some_and(|agreed| agreed.telephone_event && agreed.direction.sends());
+        let can_play = leg.media.agreed.is_some_and(|agreed| {
+            let as_tones = leg.media.treatment.sends_tones(agreed.telephone_event, agreed.codec);
+            (agreed.telephone_event || as_tones) && agreed.direction.sends()
+        });
         match read(&info.body) {
             // Few peers take a hook flash as an event: RFC 4733 has none.
-            Some(key) if !leg.media.treatment.sends_info(has_events && key.code != Key::FLASH) => {
+            Some(key) if !leg.media.treatment.sends_info(can_play && key.code != Key::FLASH) => {
                 turn.resources.media(MediaCommand::PlayKey { leg: leg.id, key });
             }
             Some(key) if !self.infos.admit(key, DtmfTransport::Info, turn.now) => {

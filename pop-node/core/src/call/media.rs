@@ -25,7 +25,9 @@ pub(crate) fn trunk_codecs(trunk: &Trunk) -> Vec<Codec> {
         }
     }
     if codecs.is_empty() {
-        let needs_decoding = trunk.low_bandwidth || trunk.noise_suppression;
+        let options = MediaOptions::of(trunk);
+        let needs_decoding =
+            options.low_bandwidth || options.noise_suppression || options.inband_dtmf;
         codecs.extend(Codec::carried().filter(|codec| !(needs_decoding && codec.is_relayed())));
     }
     codecs
@@ -66,6 +68,8 @@ pub(crate) struct MediaOptions {
     /// It has a list of codecs.
     names_codecs: bool,
     pub(crate) dtmf: DtmfMode,
+    /// Its keys may be tones in the audio.
+    pub(crate) inband_dtmf: bool,
 }
 
 impl MediaOptions {
@@ -76,13 +80,19 @@ impl MediaOptions {
             noise_suppression: trunk.noise_suppression,
             names_codecs: !trunk.codecs.is_empty(),
             dtmf: options.unwrap_or_default().dtmf(),
+            inband_dtmf: options.unwrap_or_default().inband_dtmf,
         }
     }
 
     /// May the other party send telephone events? Where nothing says that this peer takes keys, it had
     /// better send them as tones.
     pub(crate) fn takes_keys(self, has_events: bool) -> bool {
-        has_events || self.dtmf == DtmfMode::Info
+        has_events || self.dtmf == DtmfMode::Info || self.inband_dtmf
+    }
+
+    /// Do keys go to the peer as tones? That takes precedence over INFO.
+    pub(crate) fn sends_tones(self, has_events: bool, codec: Codec) -> bool {
+        self.inband_dtmf && self.dtmf == DtmfMode::Auto && !has_events && !codec.is_relayed()
     }
 
     /// Do keys go to the peer by INFO?

@@ -95,6 +95,8 @@ pub struct LegParams {
     pub codec: Format,
     /// Other negotiated formats. The peer may switch to any of them without signaling (RFC 3264 §5.1).
     pub others: Vec<Format>,
+    /// The peer takes no longer packets (`a=maxptime`).
+    pub max_ptime_ms: Option<u32>,
     /// The peer may have no DTMF format.
     pub telephone_event: Option<TelephoneEvent>,
     /// All DTMF formats of our offer and of the peer's description are understood too.
@@ -103,6 +105,10 @@ pub struct LegParams {
     pub offered_codec: Option<u8>,
     /// Telephone events are reported to the call instead of being sent to the peer.
     pub keys_by_info: bool,
+    /// Keys are played to the peer as DTMF tones.
+    pub keys_as_tones: bool,
+    /// DTMF tones in the peer's audio are replaced by silence and passed on as telephone events.
+    pub detect_tones: bool,
     /// The payload type of comfort noise (RFC 3389), if the peer accepts it. We always accept it
     /// from the peer.
     pub comfort_noise: Option<u8>,
@@ -132,10 +138,13 @@ impl LegParams {
             rtcp_mux: false,
             rtcp_xr: false,
             others: Vec::new(),
+            max_ptime_ms: None,
             telephone_event: None,
             other_events: Vec::new(),
             offered_codec: None,
             keys_by_info: false,
+            keys_as_tones: false,
+            detect_tones: false,
             comfort_noise: None,
             redundant: None,
             offered_redundant: None,

@@ -44,7 +44,10 @@ impl Leg {
         let agreed = self.media.agreed?;
         let mut what = self.media.described.clone()?;
         what.codecs = vec![agreed.codec];
-        what.telephone_event = agreed.telephone_event;
+        // For a peer of tones it says whether the other party takes keys, so it stays.
+        if !self.media.treatment.inband_dtmf {
+            what.telephone_event = agreed.telephone_event;
+        }
         what.direction = agreed.direction;
         Some(self.answer(offer, remote, what, resources))
     }
@@ -77,6 +80,9 @@ impl Leg {
         let mut trusted = self.media.sources.clone();
         trusted.push(Block::host(self.sip.flow.remote.ip()));
         let events = remote.telephone_events.iter().copied();
+        let keys_as_tones = self.media.treatment.sends_tones(event.is_some(), codec);
+        // Where nothing says that the other party takes keys, it gets the tones.
+        let detect_tones = self.media.treatment.inband_dtmf && described.telephone_event;
         let params = LegParams {
             remote_rtp: remote.rtp,
             remote_rtcp: remote.rtcp,
@@ -86,10 +92,13 @@ impl Leg {
             rtcp_xr: remote.rtcp_xr,
             codec: format,
             others: self.media.treatment.others(&remote, codec, &described.codecs),
+            max_ptime_ms: remote.max_ptime_ms,
             telephone_event: event,
             other_events: events.chain(self.media.session.offered_telephone_events()).collect(),
             offered_codec: self.media.session.offered_codec(codec),
-            keys_by_info: self.media.treatment.sends_info(event.is_some()),
+            keys_by_info: self.media.treatment.sends_info(event.is_some()) && !keys_as_tones,
+            keys_as_tones,
+            detect_tones,
             comfort_noise: remote.comfort_noise,
             redundant: remote.redundant(codec),
             offered_redundant: self
