@@ -82,6 +82,21 @@ pub fn is_route_failure(refusal: &CallReject, trunk: Option<&Trunk>, has_rung: b
         || should_fail_over(refusal, FailoverContext { has_rung, is_urgent: false }, options(trunk))
 }
 
+/// Returns the cause of a refusal for want of capacity or of a working route, which says nothing about the callee.
+pub fn congestion_cause(refusal: &CallReject) -> Option<EndCause> {
+    let cause = EndCause::of_reject(&refusal.reason);
+    let is_congestion = match (refusal.status, cause::q850(&refusal.causes)) {
+        (600.., _) | (_, Some(1 | 17..=22 | 28)) => false,
+        (503, _) | (_, Some(34 | 38 | 41 | 42 | 44 | 47)) => true,
+        (status, _) => status == 408 && cause == EndCause::Unreachable,
+    };
+    is_congestion.then_some(if refusal.reason == TRUNK_DOWN {
+        EndCause::Unreachable
+    } else {
+        cause
+    })
+}
+
 /// Returns the status that the caller gets for a failure: never one that asks it to act on a trunk
 /// that it does not know.
 pub(crate) fn status_for_caller(

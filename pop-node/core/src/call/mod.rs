@@ -71,7 +71,7 @@ pub(crate) use table::Calls;
 pub(crate) use transfer::{find_addressee, find_replaced};
 pub(crate) use turn::{TakeoverHooks, Turn};
 
-pub use self::failover::is_route_failure;
+pub use self::failover::{congestion_cause, is_route_failure};
 pub use self::info::read as read_key;
 pub use self::program::{
     ProgramSummary, SCREENING_PASSED, SCREENING_SECONDS_MAX, is_custom_header, reports_loss,
