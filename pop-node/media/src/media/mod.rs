@@ -38,6 +38,7 @@ mod outgoing;
 mod overlay;
 mod packing;
 mod params;
+mod pauses;
 mod playout;
 mod probe;
 mod quality_report;
@@ -49,6 +50,7 @@ mod ringback;
 mod secure;
 mod sequence;
 mod shared;
+mod solicit;
 mod tap;
 #[cfg(test)]
 mod tests;
@@ -132,6 +134,7 @@ enum Timer {
     /// A browser must have been heard by now.
     Browser,
     Keys,
+    Pause,
     Playout(Side),
     /// The next packet of a test call is due.
     Probe,
@@ -139,6 +142,7 @@ enum Timer {
     Ringback,
     /// The shared port checks whether the leg still receives packets.
     Silence,
+    Solicit,
 }
 
 /// The key names a POP, and a lane of what passes between it and us.
@@ -155,6 +159,7 @@ pub struct Media {
     /// Only the legs of test calls have probes.
     probes: BTreeMap<LegId, probe::Probe>,
     ringbacks: BTreeMap<LegId, ringback::Ringback>,
+    solicitations: BTreeMap<LegId, Box<solicit::Solicitation>>,
     taps: tap::Taps,
     demux: Demux,
     browsers: Browsers,
@@ -187,6 +192,7 @@ impl Media {
             streams: Map::new(config.seed),
             probes: BTreeMap::new(),
             ringbacks: BTreeMap::new(),
+            solicitations: BTreeMap::new(),
             taps: tap::Taps::new(config.seed),
             demux: Demux::new(config.seed),
             browsers: Browsers::new(config.seed),
@@ -242,7 +248,10 @@ impl Media {
             MediaCommand::PlayKey { leg, key } => self.play_key(*leg, *key, now),
             MediaCommand::Probe { leg } => self.begin_probe(*leg, now),
             MediaCommand::MuteProbe { leg } => self.end_probe(*leg),
-            MediaCommand::SolicitMedia { leg } => self.solicit_media(*leg, now),
+            MediaCommand::SolicitMedia { leg } => {
+                self.solicit_media(*leg, now);
+                self.check_for_pause(*leg, now);
+            }
             MediaCommand::Ringback { leg, is_on } => self.set_ringback(*leg, *is_on, now),
             MediaCommand::Hold { leg, is_on } => self.set_hold(*leg, *is_on, now),
             MediaCommand::Tap { leg, taps } => self.set_taps(*leg, taps),
@@ -363,6 +372,8 @@ impl Media {
     fn close(&mut self, id: LegId, now: Instant) {
         self.end_probe(id);
         self.set_ringback(id, false, now);
+        self.end_solicitation(id);
+        self.end_pause_checks(id);
         self.taps.forget(id);
         let report = self.end_point(id, now).unwrap_or_default();
         self.disconnect(id);
@@ -395,10 +406,12 @@ impl Media {
                 Timer::Playout(side) => self.run_bridge(leg, side, now),
                 Timer::Browser => self.check_browser(leg, now),
                 Timer::Keys => self.run_keys(leg, now),
+                Timer::Pause => self.check_for_pause(leg, now),
                 Timer::Probe => self.play_probe(leg, now),
                 Timer::Report => self.report(leg, now),
                 Timer::Ringback => self.play_ringback(leg, now),
                 Timer::Silence => self.check_silence(leg, now),
+                Timer::Solicit => self.run_solicitation(leg, now),
             }
         }
     }

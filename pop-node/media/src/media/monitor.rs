@@ -66,7 +66,11 @@ pub(super) struct Monitor {
     level: Option<Level>,
     /// The audio has been digital silence since then.
     pub(super) quiet: Option<Instant>,
+    /// The peer has sent comfort noise, or has stopped sending for a while without a hold.
     pub(super) has_pauses: bool,
+    /// The call was last told that the peer does not send steadily.
+    pub(super) is_unsteady: bool,
+    pub(super) pause_check: Option<Instant>,
     /// There was a hold since the last gap between packets, which explains the next gap.
     pub(super) was_held: bool,
     /// When a packet last came from a wrong source or with a wrong payload type; on an SRTP leg

@@ -147,7 +147,7 @@ impl Media {
         let params = self.legs.get(&id).and_then(|leg| leg.params.as_ref());
         let (Some(probe), Some(params)) = (self.probes.get_mut(&id), params) else { return };
         let format = &params.codec;
-        let ms = if matches!(format.ptime_ms, 40 | 60) { format.ptime_ms } else { 20 };
+        let ms = super::ringback::packet_ms(format);
         // A thread that stood still sends no burst of all that it missed.
         let packet = Duration::from_millis(ms.into());
         probe.due = (probe.due + packet).max(now + packet / 2);

@@ -19,13 +19,19 @@ const PERIOD_MS: u32 = 5_000;
 const AMPLITUDE: f64 = 5_800.0;
 /// The tone begins when the far side has sent nothing for so long, which outlasts the gaps of Opus DTX.
 const FAR_SILENCE: Duration = Duration::from_millis(500);
-const SOLICIT_TIME: Duration = Duration::from_secs(3);
+
+/// Returns the length of the packets of a tone: the peer's wish, if all codecs can follow it.
+pub(super) const fn packet_ms(format: &Format) -> u32 {
+    match format.ptime_ms {
+        1..20 => 10,
+        ms @ (40 | 60) => ms,
+        _ => 20,
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Ringback {
     is_silent: bool,
-    /// Set if it only solicits media: it ends then, or with the peer's first packet.
-    until: Option<Instant>,
     due: Instant,
     played_ms: u32,
     /// The leg's count of sent packets at the last turn. If it grows, the far side is sending.
@@ -34,8 +40,12 @@ pub(super) struct Ringback {
 }
 
 impl Ringback {
+    pub(super) fn silent() -> Self {
+        Self { is_silent: true, ..Self::default() }
+    }
+
     /// Returns the next `ms` of tone or pause, encoded.
-    fn play(&mut self, format: &Format, ms: u32) -> Result<Vec<u8>, CodecError> {
+    pub(super) fn play(&mut self, format: &Format, ms: u32) -> Result<Vec<u8>, CodecError> {
         let rate = format.codec.sample_rate();
         let at_ms = self.played_ms % PERIOD_MS;
         self.played_ms = self.played_ms.wrapping_add(ms);
@@ -73,26 +83,6 @@ impl Media {
         }
     }
 
-    pub(super) fn solicit_media(&mut self, id: LegId, now: Instant) {
-        if !self.ringbacks.contains_key(&id) {
-            self.restart_ringback(id, true, Some(now + SOLICIT_TIME), now);
-        }
-    }
-
-    fn restart_ringback(
-        &mut self,
-        id: LegId,
-        is_silent: bool,
-        until: Option<Instant>,
-        now: Instant,
-    ) {
-        self.set_ringback(id, true, now);
-        if let Some(ringback) = self.ringbacks.get_mut(&id) {
-            ringback.is_silent = is_silent;
-            ringback.until = until;
-        }
-    }
-
     pub(super) fn is_held(&self, id: LegId) -> bool {
         self.ringbacks.get(&id).is_some_and(|ringback| ringback.is_silent)
     }
@@ -102,18 +92,17 @@ impl Media {
         else {
             return;
         };
-        if ringback.until.is_some_and(|until| until <= now || leg.reception.received() > 0) {
-            return self.set_ringback(id, false, now);
-        }
         let format = leg.sending().ok().and_then(|(params, outgoing, _)| {
             let is_free = outgoing.packets == ringback.packets;
             (is_free && !params.codec.codec.is_relayed()).then_some(&params.codec)
         });
         let Some(format) = format else {
-            let Ringback { is_silent, until, .. } = *ringback;
-            return self.restart_ringback(id, is_silent, until, now);
+            return match ringback.is_silent {
+                true => self.set_hold(id, true, now),
+                false => self.set_ringback(id, true, now),
+            };
         };
-        let ms = if matches!(format.ptime_ms, 40 | 60) { format.ptime_ms } else { 20 };
+        let ms = packet_ms(format);
         // A thread that stood still sends no burst of all that it missed.
         let packet = Duration::from_millis(ms.into());
         ringback.due = (ringback.due + packet).max(now + packet / 2);

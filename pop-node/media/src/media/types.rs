@@ -53,8 +53,8 @@ pub enum MediaCommand {
     Probe { leg: LegId },
     /// Ends the beeps of `Probe`, and reports what came back so far.
     MuteProbe { leg: LegId },
-    /// Sends silence for a few seconds to a peer that has sent nothing yet, unless its far side sends audio.
-    /// Some peers send only once they receive.
+    /// The peer should send from now on. It is sent some silence if neither it nor its far side does, and its
+    /// pauses are reported by `Sending`.
     SolicitMedia { leg: LegId },
     /// Starts or stops a ringing tone, which the peer of a leg hears while its far side sends nothing.
     Ringback { leg: LegId, is_on: bool },

@@ -20,6 +20,7 @@ mod ringback;
 mod routes;
 mod secure;
 mod shared;
+mod solicit;
 
 use std::net::SocketAddr;
 

@@ -13,7 +13,7 @@ fn ringing(codec: Codec) -> (Media, LegId) {
 }
 
 /// Returns the payloads that are made in these milliseconds.
-fn played(media: &mut Media, span: Range<u64>) -> Vec<Vec<u8>> {
+pub(super) fn played(media: &mut Media, span: Range<u64>) -> Vec<Vec<u8>> {
     span.step_by(20).for_each(|ms| media.handle_timeout(at(ms)));
     let payload = |transmit| match transmit {
         MediaTransmit::Rtp { bytes, .. } => Some(Packet::parse(&bytes).unwrap().payload.to_vec()),
@@ -56,30 +56,6 @@ fn it_waits_while_the_far_side_sends_and_ends_with_its_leg() {
         media.handle_command(&MediaCommand::CloseLeg { leg }, at(3_000));
     }
     assert_eq!(media.poll_timeout(), None);
-}
-
-#[test]
-fn media_is_solicited_with_silence_until_the_first_packet() {
-    let mut media = media(1);
-    let leg = open(&mut media, 5, Codec::Pcmu);
-    media.handle_command(&MediaCommand::SolicitMedia { leg }, at(0));
-    assert_eq!(played(&mut media, 0..1_000), vec![vec![0xff; 160]; 25]);
-    media.handle_rtp(leg, address(5), &mut packet(header(0, 0), &[0x55; 160]), at(1_000));
-    assert!(played(&mut media, 1_000..2_000).is_empty());
-}
-
-#[test]
-fn a_gap_is_a_pause_of_the_peer_only_if_no_packet_is_missing() {
-    for (sequence, has_pauses) in [(1, true), (100, false)] {
-        let mut media = media(1);
-        let leg = open(&mut media, 5, Codec::Pcmu);
-        for (sequence, ms) in [(0, 0), (sequence, 2_000)] {
-            let mut voice = packet(header(0, sequence), &[0x55; 160]);
-            media.handle_rtp(leg, address(5), &mut voice, at(ms));
-        }
-        let report = media.legs.get(&leg).unwrap().quality();
-        assert_eq!((report.has_pauses, report.last_packet), (has_pauses, Some(at(2_000))));
-    }
 }
 
 #[test]
