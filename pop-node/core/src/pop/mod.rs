@@ -53,7 +53,7 @@ pub use crate::resources::{
     Advertise, CallStream, CallTimeline, CallerCounters, CallerLookup, CallerSettings,
     InheritedAddresses, Initiator, LegSide, LegTimeline, Limits, LinkState, MediaAddresses, NO_KEY,
     Notice, PopCommand, PopConfig, PopCounters, Refusal, ResolveError, Secret, StreamEvent, Timing,
-    TlsPeer,
+    TlsPeer, TlsSummary,
 };
 use crate::resources::{CallKey, Handle, Link, LocalMessage, Resources};
 use crate::takeover::TakeoverState;
@@ -135,7 +135,7 @@ impl Pop {
     }
 
     /// Says in words how a handshake with a trunk went; `None` if no connection came about.
-    pub fn handle_tls_outcome(&mut self, flow: Flow, outcome: Option<Result<String, String>>) {
+    pub fn handle_tls_outcome(&mut self, flow: Flow, outcome: Option<Result<TlsSummary, String>>) {
         self.resources.tls.note_outcome(flow.trunk, outcome, &self.resources.view);
     }
 

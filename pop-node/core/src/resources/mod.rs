@@ -52,7 +52,7 @@ pub use records::{
     CallTimeline, CalledParty, Cdr, CdrRole, Details, EndCause, LegSide, LegTimeline,
 };
 pub(crate) use records::{Record, sip_side};
-pub use tls::TlsPeer;
+pub use tls::{TlsPeer, TlsSummary};
 
 use self::ids::Ids;
 use self::index::Index;

@@ -17,23 +17,31 @@ pub struct TlsPeer {
     pub certified: Vec<TrunkId>,
 }
 
+/// What a completed handshake with a trunk showed, in words.
+#[derive(Debug, Clone)]
+pub struct TlsSummary {
+    pub text: String,
+    /// Why later handshakes may fail, and the fix.
+    pub warning: Option<String>,
+}
+
 /// Each open connection and each trunk has at most one entry.
 #[derive(Debug, Default)]
 pub(crate) struct Handshakes {
     peers: BTreeMap<u64, TlsPeer>,
-    outcomes: BTreeMap<TrunkTag, Result<String, String>>,
+    outcomes: BTreeMap<TrunkTag, Result<TlsSummary, String>>,
 }
 
 impl Handshakes {
     /// Returns how the last handshake that we began with a trunk went, in words.
-    pub(crate) fn outcome(&self, trunk: &TrunkId) -> Option<&Result<String, String>> {
+    pub(crate) fn outcome(&self, trunk: &TrunkId) -> Option<&Result<TlsSummary, String>> {
         self.outcomes.get(&TrunkTag::of(trunk))
     }
 
     pub(crate) fn note_outcome(
         &mut self,
         trunk: TrunkTag,
-        outcome: Option<Result<String, String>>,
+        outcome: Option<Result<TlsSummary, String>>,
         view: &View,
     ) {
         self.outcomes.remove(&trunk);

@@ -2,17 +2,20 @@
 
 use std::io;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use pop_core::pop::TlsSummary;
+use proto::profile::tls::NO_CERTIFICATE;
+use rustls::client::ResolvesClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::sign::SingleCertAndKey;
+use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
 use rustls::{
     AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName,
-    Error, OtherError, ProtocolVersion, ServerConfig, SignatureScheme,
+    Error, OtherError, PeerIncompatible, ProtocolVersion, ServerConfig, SignatureScheme,
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio::net::TcpStream;
@@ -20,6 +23,11 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::names::Subject;
 use super::{Certificates, Policy};
+
+const SERVER_ONLY: &str = "it asks for a client certificate, and ours is not valid for client \
+    authentication, like those of most public CAs";
+const SERVER_ONLY_FIX: &str = "set tls.certificate=none, or, if it requires a certificate, add one \
+    for clients from a CA that it trusts as [[sip.certificate]], and name it in tls.certificate";
 
 #[derive(Clone)]
 pub(crate) enum Handshake {
@@ -29,6 +37,24 @@ pub(crate) enum Handshake {
         certificates: Arc<Certificates>,
         requests_client_cert: bool,
     },
+}
+
+/// What we sent to a server that asked for a client certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Presented {
+    Nothing,
+    ServerOnly,
+    ForClients,
+}
+
+/// The record of what one connection has presented. It outlives a failed handshake, to explain it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ClientAuth(Arc<OnceLock<Presented>>);
+
+impl ClientAuth {
+    fn presented(&self) -> Option<Presented> {
+        self.0.get().copied()
+    }
 }
 
 #[derive(Debug)]
@@ -51,24 +77,29 @@ pub struct Session {
     pub(super) client_cert_requested: bool,
     pub(super) server_name: Option<String>,
     pub(super) is_tls13: bool,
+    presented: Option<Presented>,
 }
 
 impl Progress {
     /// Returns what to report for the test of a trunk, should it end now.
-    pub(crate) fn describe(&self) -> Option<Result<String, String>> {
+    pub(crate) fn describe(&self) -> Option<Result<TlsSummary, String>> {
         Some(match self {
             Self::Connecting => return None,
-            Self::Begun => Err(explain(&io::ErrorKind::TimedOut.into())),
+            Self::Begun => Err(explain(&io::ErrorKind::TimedOut.into(), &ClientAuth::default())),
             Self::Failed(why) => Err(why.clone()),
             Self::Done(session) => {
                 let subject = Subject::read(session.chain.first()?)?;
                 let version = if session.is_tls13 { "1.3" } else { "1.2" };
                 let names = subject.list_names();
                 let state = subject.describe_validity();
-                Ok(format!(
+                let text = format!(
                     "TLS {version}; the certificate for {names}, signed by {}, {state}",
                     subject.issuer
-                ))
+                );
+                let warning = (session.presented == Some(Presented::ServerOnly)).then(|| {
+                    format!("{SERVER_ONLY}; should it begin to refuse that, {SERVER_ONLY_FIX}")
+                });
+                Ok(TlsSummary { text, warning })
             }
         })
     }
@@ -84,13 +115,15 @@ impl Handshake {
     pub(crate) async fn perform(
         self,
         socket: TcpStream,
+        auth: &ClientAuth,
     ) -> io::Result<(TlsStream<TcpStream>, Session)> {
         let (stream, client_cert_requested, server_name) = match self {
             Self::Client(policy) => {
                 let peer = socket.peer_addr()?.ip();
                 let name =
                     policy.names.first().and_then(|name| ServerName::try_from(name.clone()).ok());
-                let connector = TlsConnector::from(client(policy, peer).map_err(io::Error::other)?);
+                let connector =
+                    TlsConnector::from(client(policy, peer, auth).map_err(io::Error::other)?);
                 let stream = connector.connect(name.unwrap_or(peer.into()), socket).await?;
                 (TlsStream::Client(stream), true, None)
             }
@@ -106,16 +139,25 @@ impl Handshake {
         let (_, state) = stream.get_ref();
         let chain = state.peer_certificates().unwrap_or_default().to_vec();
         let is_tls13 = state.protocol_version() == Some(ProtocolVersion::TLSv1_3);
-        Ok((stream, Session { chain, client_cert_requested, server_name, is_tls13 }))
+        let presented = auth.presented();
+        Ok((stream, Session { chain, client_cert_requested, server_name, is_tls13, presented }))
     }
 }
 
-fn client(policy: Arc<Policy>, peer: IpAddr) -> Result<Arc<ClientConfig>, Error> {
-    let name = policy.options.certificate.as_str();
-    let own = policy.certificates.find((!name.is_empty()).then_some(name)).ok_or_else(|| {
-        let fix = "add it as [[sip.certificate]], or change tls.certificate";
-        Error::General(format!("this POP has no certificate for {name}; {fix}"))
-    })?;
+fn client(
+    policy: Arc<Policy>,
+    peer: IpAddr,
+    auth: &ClientAuth,
+) -> Result<Arc<ClientConfig>, Error> {
+    let own = match policy.options.certificate.as_str() {
+        NO_CERTIFICATE => None,
+        name => {
+            Some(policy.certificates.find((!name.is_empty()).then_some(name)).ok_or_else(|| {
+                let fix = "add it as [[sip.certificate]], or change tls.certificate";
+                Error::General(format!("this POP has no certificate for {name}; {fix}"))
+            })?)
+        }
+    };
     let versions = if policy.options.only_tls13 { vec![&TLS13] } else { vec![&TLS13, &TLS12] };
     let provider = policy.certificates.provider.clone();
     let algorithms = provider.signature_verification_algorithms;
@@ -123,7 +165,7 @@ fn client(policy: Arc<Policy>, peer: IpAddr) -> Result<Arc<ClientConfig>, Error>
         .with_protocol_versions(&versions)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(TrunkVerifier { policy, peer, algorithms }))
-        .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
+        .with_client_cert_resolver(Arc::new(ClientCertificate { own, auth: auth.clone() }));
     config.resumption = rustls::client::Resumption::disabled();
     Ok(Arc::new(config))
 }
@@ -143,12 +185,30 @@ fn server(
 }
 
 /// What went wrong with the peer, and the fix.
-pub(crate) fn explain(error: &io::Error) -> String {
+pub(crate) fn explain(error: &io::Error, auth: &ClientAuth) -> String {
     use AlertDescription as Alert;
     const PORT: &str = "see that both sides use the port for TLS, usually 5061";
     const CIPHERS: &str =
         "it needs TLS 1.3, or without tls.only_tls13 TLS 1.2 with ECDHE and AES-GCM or ChaCha20";
-    match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
+    let error_of_tls = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
+    // Peers differ in the alert for this, and some only close the connection.
+    let may_be_refusal = match error_of_tls {
+        None => error.kind() != io::ErrorKind::TimedOut,
+        Some(Error::AlertReceived(alert)) => !matches!(
+            alert,
+            Alert::UnknownCA | Alert::CertificateExpired | Alert::CertificateRevoked
+        ),
+        Some(_) => false,
+    };
+    match auth.presented().filter(|_| may_be_refusal) {
+        Some(Presented::ServerOnly) => return format!("{SERVER_ONLY}; {SERVER_ONLY_FIX}"),
+        Some(Presented::Nothing) => {
+            let fix = "name one that it trusts there, valid for client authentication";
+            return format!("it requires a client certificate, but tls.certificate is none; {fix}");
+        }
+        Some(Presented::ForClients) | None => {}
+    }
+    match error_of_tls {
         None if error.kind() == io::ErrorKind::TimedOut => {
             format!("it does not complete the handshake; {PORT}")
         }
@@ -158,6 +218,11 @@ pub(crate) fn explain(error: &io::Error) -> String {
         Some(Error::General(why)) => why.clone(),
         Some(Error::InvalidCertificate(CertificateError::Other(why))) => why.to_string(),
         Some(Error::InvalidMessage(_)) => format!("what it sends is not TLS; {PORT}"),
+        Some(Error::PeerIncompatible(PeerIncompatible::NoCipherSuitesInCommon)) => {
+            let key =
+                "if it has only ECDHE_RSA ciphers, as Teams does, our certificate needs an RSA key";
+            format!("it has no cipher in common with us; {CIPHERS}; {key}")
+        }
         Some(
             Error::PeerIncompatible(_)
             | Error::AlertReceived(Alert::ProtocolVersion | Alert::InsufficientSecurity),
@@ -181,9 +246,36 @@ pub(crate) fn explain(error: &io::Error) -> String {
             | Alert::AccessDenied),
         )) => {
             let fix = "give [[sip.certificate]] one that it trusts, with its whole chain";
+            let fix = match auth.presented() {
+                Some(_) => &format!("{fix}, or set tls.certificate=none if it requires none"),
+                None => fix,
+            };
             format!("it refuses our certificate ({alert:?}); {fix}")
         }
         Some(other) => format!("{other}; its own log may have details"),
+    }
+}
+
+/// Answers a server's request for a certificate, and records the answer.
+#[derive(Debug)]
+struct ClientCertificate {
+    own: Option<Arc<CertifiedKey>>,
+    auth: ClientAuth,
+}
+
+impl ResolvesClientCert for ClientCertificate {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        let leaf = self.own.as_ref().and_then(|own| own.cert.first());
+        self.auth.0.get_or_init(|| match leaf.map(|leaf| Subject::read(leaf)) {
+            None => Presented::Nothing,
+            Some(Some(subject)) if subject.is_server_only => Presented::ServerOnly,
+            Some(_) => Presented::ForClients,
+        });
+        self.own.clone()
+    }
+
+    fn has_certs(&self) -> bool {
+        self.own.is_some()
     }
 }
 

@@ -17,7 +17,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 pub use certificates::{CertificateError, Certificates};
-pub(crate) use handshake::{Handshake, explain};
+pub(crate) use handshake::{ClientAuth, Handshake, explain};
 pub use handshake::{Progress, Session};
 use policy::Policy;
 use pop_core::pop::TlsPeer;

@@ -1,4 +1,4 @@
-//! Whom a certificate names in SIP (RFC 5922 §7), and for how long.
+//! Whom a certificate names in SIP (RFC 5922 §7), for how long, and whether it may be a client's.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -12,6 +12,8 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 pub(super) struct Subject {
     pub(super) names: Vec<String>,
     pub(super) issuer: String,
+    /// Its extended key usage leaves out client authentication (RFC 5280 §4.2.1.12).
+    pub(super) is_server_only: bool,
     /// The bounds are in seconds since 1970.
     validity: RangeInclusive<i64>,
 }
@@ -28,7 +30,10 @@ impl Subject {
         };
         let validity = certificate.validity();
         let validity = validity.not_before.timestamp()..=validity.not_after.timestamp();
-        Some(Self { names, issuer: printable(&certificate.issuer().to_string()), validity })
+        let purposes = certificate.extended_key_usage().ok().flatten();
+        let is_server_only = purposes.is_some_and(|purposes| !purposes.value.client_auth);
+        let issuer = printable(&certificate.issuer().to_string());
+        Some(Self { names, issuer, is_server_only, validity })
     }
 
     /// Tells whether it has this name or address.

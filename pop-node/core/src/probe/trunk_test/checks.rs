@@ -11,7 +11,7 @@ use pop_sip::sip::{Method, Response, Status, is_public};
 use super::{TestReport, TestVerdict};
 use crate::call::{Input, Leg, SipInput};
 use crate::health::Fault;
-use crate::resources::ResolveError;
+use crate::resources::{ResolveError, TlsSummary};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Grade {
@@ -144,7 +144,10 @@ impl TestReport {
 
     fn check_tls(&self) -> Option<Finding> {
         Some(match self.handshake.clone()? {
-            Ok(text) => (Grade::Ok, text),
+            Ok(TlsSummary { text, warning: None }) => (Grade::Ok, text),
+            Ok(TlsSummary { text, warning: Some(why) }) => {
+                (Grade::Warning, format!("{text}; {why}"))
+            }
             Err(text) => (Grade::Failed, text),
         })
     }

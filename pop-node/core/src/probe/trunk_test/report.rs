@@ -10,7 +10,7 @@ use super::TestOrder;
 use super::checks::Observations;
 use super::failover::FailoverReport;
 use crate::call::{Input, Leg, MediaInput, SipInput};
-use crate::resources::ResolveError;
+use crate::resources::{ResolveError, TlsSummary};
 
 /// Less sound is a click.
 pub(super) const SOUND_MIN: Duration = Duration::from_millis(100);
@@ -48,7 +48,7 @@ pub struct TestReport {
     /// The quality of the received packets.
     pub quality: Option<Box<QualityReport>>,
     /// A description of the TLS handshake: what was negotiated, or the problem and its fix.
-    pub handshake: Option<Result<String, String>>,
+    pub handshake: Option<Result<TlsSummary, String>>,
     /// Set if a move was ordered. `heard` then covers the time before it.
     pub failover: Option<FailoverReport>,
     pub(super) observed: Observations,

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::QueuedMessage;
 use crate::drops::{Drops, Reason};
 use crate::signaling::SipEvent;
-use crate::sip_tls::{Handshake, Progress, explain};
+use crate::sip_tls::{ClientAuth, Handshake, Progress, explain};
 
 /// Keeps a NAT mapping open. A connection that acknowledges nothing for twice as long is closed, or
 /// new calls would go into it for a quarter of an hour.
@@ -107,7 +107,8 @@ impl ConnectionTask {
             Origin::Accepted(_) => FIRST_MESSAGE_TIMEOUT,
             Origin::Outbound { .. } => IDLE_TIMEOUT,
         };
-        if let Some(mut wire) = self.establish(flow, origin).await {
+        let auth = ClientAuth::default();
+        if let Some(mut wire) = self.establish(flow, origin, &auth).await {
             let end = if flow.transport.is_websocket() {
                 Box::pin(self.serve_websocket(flow, &mut wire)).await;
                 End::Closed
@@ -117,7 +118,7 @@ impl ConnectionTask {
             match end {
                 End::Unframed => drop(timeout(LINGER_TIMEOUT, self.write_rest(&mut wire)).await),
                 End::Broken(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    self.report(flow, Progress::Failed(explain(&error))).await;
+                    self.report(flow, Progress::Failed(explain(&error, &auth))).await;
                 }
                 End::Broken(_) | End::Closed => {}
             }
@@ -127,7 +128,12 @@ impl ConnectionTask {
         let _ = self.events.send(SipEvent::Closed { flow }).await;
     }
 
-    async fn establish(&mut self, flow: Flow, origin: Origin) -> Option<Box<dyn Wire>> {
+    async fn establish(
+        &mut self,
+        flow: Flow,
+        origin: Origin,
+        auth: &ClientAuth,
+    ) -> Option<Box<dyn Wire>> {
         let socket = match origin {
             Origin::Accepted(socket) => socket,
             Origin::Outbound { source_port } => {
@@ -140,7 +146,7 @@ impl ConnectionTask {
         let Some(handshake) = self.handshake.take() else { return Some(Box::new(socket)) };
         self.report(flow, Progress::Begun).await;
         // The future is boxed, or the task of each plain connection would be as large as a handshake.
-        let done = timeout(IO_TIMEOUT, Box::pin(handshake.perform(socket))).await;
+        let done = timeout(IO_TIMEOUT, Box::pin(handshake.perform(socket, auth))).await;
         match done
             .unwrap_or_else(|late| Err(late.into()))
             .map(|(stream, session)| (Box::new(stream), session))
@@ -150,7 +156,7 @@ impl ConnectionTask {
                 Some(stream)
             }
             Err(error) => {
-                self.report(flow, Progress::Failed(explain(&error))).await;
+                self.report(flow, Progress::Failed(explain(&error, auth))).await;
                 None
             }
         }
