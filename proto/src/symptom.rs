@@ -12,6 +12,8 @@ pub enum Symptom {
     AckMissing,
     /// The call ended after its app had failed.
     AppFailed,
+    /// The peer refused a call with 403, probably for its caller ID.
+    CallerIdRefused,
     /// A browser connected by ICE, but its DTLS handshake failed.
     DtlsFailed,
     /// A hold ended, after so many seconds.
@@ -53,6 +55,7 @@ impl Symptom {
         match self {
             Self::AckMissing => "ack_missing",
             Self::AppFailed => "app_failed",
+            Self::CallerIdRefused => "caller_id_refused",
             Self::DtlsFailed => "dtls_failed",
             Self::Held => "held",
             Self::IceFailed => "ice_failed",

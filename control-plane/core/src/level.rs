@@ -30,6 +30,9 @@ pub const LEVELS: (u32, u32) = (1, 12);
 /// The level that adds the results of failover tests.
 pub const FAILOVER_TESTS: u32 = 11;
 
+/// The level that adds `identity.own_caller_only`.
+pub const OWN_CALLER_ONLY: u32 = 12;
+
 /// The level that adds the revocation of login tokens.
 const USER_REVOCATIONS: u32 = 11;
 

@@ -3,14 +3,12 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use control_core::level::FAILOVER_TESTS;
 use proto::control::routing_client::RoutingClient;
-use proto::control::{ListRequest, ListTrunksResponse, ReadConsistency, Trunk, Warning};
+use proto::control::{ListRequest, ListTrunksResponse, ReadConsistency, Trunk};
 use proto::profile::{failover, phone};
 use serde::Serialize;
 
 use crate::connect::{LIST_BYTES_MAX, Mesh};
-use crate::control::feature_level;
 use crate::values::moment;
 
 /// A summary names so many trunks with each result.
@@ -33,23 +31,6 @@ pub(crate) struct FailoverStatus {
 /// The SIP proxies of Direct Routing are at `sip.pstnhub.microsoft.com` and similar names.
 fn is_teams(trunk: &Trunk) -> bool {
     trunk.host.contains(".pstnhub.") && trunk.host.contains(".microsoft.")
-}
-
-/// Removes the `failover.reinvite` that `--like` has set, if the mesh cannot store it yet.
-pub(super) async fn fit_to_level(trunk: &mut Trunk, mesh: &Mesh) -> Option<Warning> {
-    let profile = trunk.profile.as_mut()?;
-    let options = profile.failover.as_mut().filter(|options| options.reinvite.is_some())?;
-    feature_level(mesh).await.filter(|level| *level < FAILOVER_TESTS)?;
-    options.reinvite = None;
-    profile.failover.take_if(|options| *options == failover::DEFAULT);
-    let id = &trunk.trunk_id;
-    Some(Warning {
-        field: "failover.reinvite".into(),
-        message: format!(
-            "below feature level {FAILOVER_TESTS}, a drain moves the calls of trunk {id} and they lose audio"
-        ),
-        fix: format!("after the upgrade, run: meshctl trunks set {id} failover.reinvite=false"),
-    })
 }
 
 /// Returns the status of each trunk that is not a phone account.

@@ -4,6 +4,7 @@
 mod examples;
 pub(crate) mod failover;
 mod headers;
+mod like;
 mod manual;
 mod profile;
 mod set;
@@ -137,8 +138,8 @@ async fn store(put: &PutTrunk, mesh: &Mesh, printer: &Printer) -> Result<()> {
 
 async fn store_one(mut trunk: Trunk, put: &PutTrunk, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let unset = match put.like {
-        None => None,
-        Some(_) => failover::fit_to_level(&mut trunk, mesh).await,
+        None => Vec::new(),
+        Some(_) => like::fit_to_mesh(&mut trunk, mesh).await,
     };
     apply(&mut trunk, &normalize(&put.set)?)?;
     if trunk.names_site() {

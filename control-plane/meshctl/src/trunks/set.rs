@@ -11,7 +11,7 @@ use proto::control::review_request::Subject;
 use proto::profile::settings::find;
 use serde_json::json;
 
-use super::{failover, fetch, profile_names, report, update};
+use super::{fetch, like, profile_names, report, update};
 use crate::cli::Write;
 use crate::connect::{Mesh, options};
 use crate::docs::{AuthDoc, TrunkDoc};
@@ -73,8 +73,8 @@ async fn attempt(
     let mut trunk = previous.clone();
     change.like.iter().try_for_each(|name| proto::profile::like(&mut trunk, name))?;
     let unset = match change.like {
-        None => None,
-        Some(_) => failover::fit_to_level(&mut trunk, mesh).await,
+        None => Vec::new(),
+        Some(_) => like::fit_to_mesh(&mut trunk, mesh).await,
     };
     let settings = &crate::sites::expand_settings(settings.to_vec(), &trunk, mesh).await?;
     let before = trunk.clone();

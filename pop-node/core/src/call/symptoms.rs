@@ -2,14 +2,18 @@
 
 use pop_media::codec::Codec;
 use pop_media::media::{Direction, MediaFault};
-use pop_sip::sip::{ClientTx, Request, Response, Transport};
+use pop_sip::sip::{ClientTx, HeaderName, Request, Response, Transport};
+use proto::call::Caller;
 use proto::symptom::Symptom;
 use proto::time::{Duration, Instant};
 
 use super::{Half, Turn};
+use crate::caller::own;
 use crate::resources::EndCause;
-use crate::symptoms::{Case, Evidence, describe_media};
+use crate::symptoms::{Case, Evidence, describe_media, quote};
 
+/// A word with more digits is taken for a telephone number, and not for an error code.
+const CODE_DIGITS_MAX: usize = 5;
 /// A peer that has sent nothing so long after the answer is not just slow.
 const FIRST_PACKET: Duration = Duration::from_secs(4);
 /// No timer of SIP ends a call earlier.
@@ -148,6 +152,24 @@ impl Turn<'_> {
         let symptom = if is_large { Symptom::LargeUnanswered } else { Symptom::SmallUnanswered };
         let sent = format!("{bytes} bytes to {}", invited.flow.remote);
         self.note_symptom(symptom, vec![("unanswered INVITE", sent)]);
+    }
+
+    /// Notes a 403 that blames the caller ID, or that answers a forwarded call with a foreign one.
+    pub(super) fn note_forbidden(&mut self, caller: &Caller, response: &Response) {
+        let detail = response.headers.get_str(&HeaderName::new("X-Twilio-Error"));
+        let phrase = String::from_utf8_lossy(&response.reason);
+        let answer = quote(format!("403 {phrase} {}", detail.unwrap_or_default()).trim());
+        let letters = answer.to_ascii_lowercase().replace([' ', '-'], "");
+        let is_foreign =
+            self.half.leg.sip.phone.is_none() && own::shows_foreign(caller, &self.resources.view);
+        if is_foreign || letters.contains("callerid") {
+            // The peer may quote the number.
+            let words = answer
+                .split(' ')
+                .filter(|word| word.matches(char::is_numeric).count() <= CODE_DIGITS_MAX);
+            let evidence = vec![("it answers", words.collect::<Vec<_>>().join(" "))];
+            self.note_symptom(Symptom::CallerIdRefused, evidence);
+        }
     }
 
     /// The trunk refused our offer, or gave an answer of no use.

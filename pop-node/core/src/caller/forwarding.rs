@@ -1,7 +1,7 @@
 //! Who forwarded a call: Diversion (RFC 5806), History-Info (RFC 7044), and either from the other
 //! (RFC 7544). Only public numbers are kept, so no extension or host of a peer gets out.
 
-use pop_sip::sip::{HeaderName, Headers, NameAddr, Scheme, Text, Uri};
+use pop_sip::sip::{HeaderName, Headers, NameAddr, Request, Scheme, Text, Uri};
 use proto::call::Forwarding;
 
 use super::{addresses, is_private};
@@ -34,9 +34,17 @@ fn by_reason(reason: &str) -> (&'static str, &'static str) {
 }
 
 /// The earliest comes first. Of the two headers the more detailed one counts, and privacy from both.
-pub(super) fn read(headers: &Headers, plan: DialPlan<'_>, hides_all: bool) -> Vec<Forwarding> {
-    let mut steps = read_diversion(headers, plan);
-    let mut others = read_history(headers, plan);
+pub(super) fn read(request: &Request, plan: DialPlan<'_>, hides_all: bool) -> Vec<Forwarding> {
+    let mut steps = read_diversion(&request.headers, plan);
+    let mut others = read_history(&request.headers, plan);
+    if steps.is_empty() && others.is_empty() {
+        return steps;
+    }
+    // Some carriers, such as Twilio, add an entry with the called number to every call.
+    if let Some(called) = plan.read_called(&plan.find_called(request), |_| false) {
+        steps.retain(|step| step.number != called.as_str());
+        others.retain(|step| step.number != called.as_str());
+    }
     if others.len() > steps.len() {
         std::mem::swap(&mut steps, &mut others);
     }

@@ -8,6 +8,7 @@
 
 pub mod emergency;
 mod forwarding;
+pub(crate) mod own;
 mod read;
 mod verstat;
 mod write;
@@ -16,7 +17,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use pop_sip::sip::{Header, HeaderName, Headers, NameAddr};
-use proto::call::SipHeader;
+use proto::call::{Caller, SipHeader};
 use proto::control::{HeaderOptions, IdentityOptions, Trunk};
 
 pub use self::read::{CallerIdentification, identify};
@@ -31,6 +32,17 @@ const CARRIED_BYTES_MAX: usize = 8_192;
 fn options(trunk: &Trunk) -> &IdentityOptions {
     static DEFAULTS: LazyLock<IdentityOptions> = LazyLock::new(IdentityOptions::default);
     trunk.profile.as_ref().and_then(|profile| profile.identity.as_ref()).unwrap_or(&DEFAULTS)
+}
+
+/// Returns whether the call was forwarded or transferred, so that its caller did not dial its destination.
+pub(crate) fn is_sent_on(caller: &Caller) -> bool {
+    !caller.forwardings.is_empty()
+        || !caller.unverified_forwarder.is_empty()
+        || caller.is_transferred
+}
+
+fn owns(options: &IdentityOptions, number: &str) -> bool {
+    options.allowed_callers.iter().any(|prefix| number.starts_with(prefix))
 }
 
 fn header_rules(trunk: &Trunk) -> Option<&HeaderOptions> {

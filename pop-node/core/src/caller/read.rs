@@ -10,7 +10,7 @@ use proto::profile::phone::is_phone;
 
 use super::{
     NAME_MAX, REMOTE_PARTY_ID, addresses, asks_privacy, carry, edit, emergency, forwarding,
-    header_rules, is_private, options, verstat,
+    header_rules, is_private, options, owns, verstat,
 };
 use crate::dialplan::DialPlan;
 
@@ -48,7 +48,7 @@ pub fn identify(request: &mut Request, trunk: &Trunk) -> CallerIdentification {
     caller.signatures = carry(&request.headers, ["Identity", "Date"]);
 
     let options = options(trunk);
-    let forwardings = forwarding::read(&request.headers, DialPlan::of(trunk), hides_history);
+    let forwardings = forwarding::read(request, DialPlan::of(trunk), hides_history);
     let is_forwarded_by_own = forwardings.last().is_some_and(|last| owns(options, &last.number));
     if is_trusted(options) || is_forwarded_by_own {
         caller.forwardings = forwardings;
@@ -124,10 +124,6 @@ fn choose(
 
 fn is_trusted(options: &IdentityOptions) -> bool {
     matches!(options.trust(), Trust::In | Trust::Both)
-}
-
-fn owns(options: &IdentityOptions, number: &str) -> bool {
-    options.allowed_callers.iter().any(|prefix| number.starts_with(prefix))
 }
 
 /// A privacy request counts from any peer, trusted or not.

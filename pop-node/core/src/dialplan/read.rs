@@ -95,7 +95,7 @@ impl DialPlan<'_> {
     }
 
     /// Reads a called number. No tech prefix or extension hides a short code that `is_routed`.
-    pub(super) fn read_called(
+    pub(crate) fn read_called(
         self,
         dialled: &DialledNumber,
         is_routed: impl Fn(&E164) -> bool,

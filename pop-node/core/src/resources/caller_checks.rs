@@ -11,6 +11,7 @@ use proto::time::{Duration, Instant};
 use super::{CalledParty, Cdr, EndCause, Link, PopCommand, Resources};
 use crate::screening::{CallerLog, Outcome, caller_key};
 use crate::stir::{Certificates, Signer};
+use crate::view::CallerIds;
 
 /// These fit the 64 KiB of a message.
 const EVENTS_PER_MESSAGE: usize = 2_000;
@@ -63,6 +64,7 @@ pub(crate) struct CallerChecks {
     pub(crate) certificates: Option<Certificates>,
     pub(crate) reputation_timeout: Option<Duration>,
     pub(crate) signer: Option<Signer>,
+    pub(crate) own_numbers: CallerIds,
     pub(crate) counters: CallerCounters,
 }
 

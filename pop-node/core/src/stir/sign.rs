@@ -13,6 +13,7 @@ use proto::profile::phone::is_phone;
 use serde_json::{Value, json};
 
 use super::{Attestation, Passport};
+use crate::caller::is_sent_on;
 use crate::view::View;
 
 /// Returns the ES256 signature of a message. It needs random numbers, so the shell provides it.
@@ -49,10 +50,7 @@ pub(crate) fn attest(setup: &CallSetup, view: &View) -> Attestation {
         return attest_source(setup, &setup.from, view);
     };
     // Whoever sends a call on has not checked its caller, who may even show the tenant's own number.
-    let is_sent_on = !caller.forwardings.is_empty()
-        || !caller.unverified_forwarder.is_empty()
-        || caller.is_transferred;
-    if is_sent_on { Attestation::C } else { attest_source(setup, &caller.number, view) }
+    if is_sent_on(caller) { Attestation::C } else { attest_source(setup, &caller.number, view) }
 }
 
 fn attest_source(setup: &CallSetup, from: &str, view: &View) -> Attestation {

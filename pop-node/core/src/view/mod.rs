@@ -8,6 +8,7 @@
 //! Deliberately absent: any notion of how fresh the copy is. An old view still routes calls.
 
 mod acl;
+mod caller_ids;
 mod chunked;
 mod codes;
 mod disk;
@@ -25,6 +26,7 @@ mod sites;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use acl::Acl;
+pub use caller_ids::CallerIds;
 pub use disk::{CopyChecksum, DiskError};
 pub use numbers::Assignment;
 pub(crate) use policy::Policy;

@@ -96,6 +96,16 @@ impl Numbers {
         self.ids.iter().filter(|(_, id)| own.contains(id)).map(|(key, _)| unpack(*key)).collect()
     }
 
+    /// Visits all assignments.
+    pub(super) fn tenant_routed_to(&self, trunk_id: &str) -> Option<&str> {
+        let mut assignments = self.usage.iter().map(|(assignment, _)| assignment);
+        let routed = assignments.find(|assignment| {
+            assignment.state() == NumberState::Active
+                && assignment.candidates.iter().any(|candidate| candidate.trunk_id == trunk_id)
+        });
+        routed.map(|assignment| assignment.tenant.as_str())
+    }
+
     /// Returns false, and leaves the number out, unless its key is `+` and digits.
     pub(super) fn put(&mut self, number: Number) -> bool {
         let Some(key) = pack(&number.e164) else { return false };

@@ -115,9 +115,9 @@ impl View {
         self.number(e164).is_some_and(|number| tenant.is_empty() || number.tenant == tenant)
     }
 
-    /// Takes time in proportion to the numbers of all tenants.
-    pub fn list_active_numbers(&self, tenant: &str) -> Vec<String> {
-        self.numbers.list_active(tenant)
+    /// Returns a tenant with an active number that leads to this trunk.
+    pub(crate) fn tenant_routed_to(&self, trunk_id: &str) -> Option<&str> {
+        self.numbers.tenant_routed_to(trunk_id)
     }
 
     /// Returns whether a program of this tenant may ring this number by its routes.

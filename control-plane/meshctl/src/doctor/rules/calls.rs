@@ -28,6 +28,7 @@ impl Calls<'_> {
     pub(super) fn judge(&self, is_cordoned: bool) -> Vec<Finding> {
         let mut found = self.media();
         found.extend(self.setup(is_cordoned));
+        found.extend(self.caller_id());
         found.extend(self.browsers());
         found.extend(self.timers());
         found.extend(self.app());
@@ -131,6 +132,19 @@ impl Calls<'_> {
             self.if_frequent(Symptom::WrongFingerprint, 1, fingerprint),
         ];
         found.into_iter().flatten().collect()
+    }
+
+    /// Forwarded calls are few among a trunk's, so their share does not count.
+    fn caller_id(&self) -> Option<Finding> {
+        let fix = format!(
+            "meshctl trunks set {} identity.own_caller_only=true. If that is set, have the carrier \
+             allow each of your numbers as a caller ID.",
+            self.id
+        );
+        let sentence = "The trunk refuses calls with 403, probably because it accepts only your own \
+            numbers as the caller ID.";
+        let finding = Finding::new("caller_id_refused", sentence, &fix);
+        self.if_frequent(Symptom::CallerIdRefused, 2, finding)
     }
 
     fn setup(&self, is_cordoned: bool) -> Vec<Finding> {

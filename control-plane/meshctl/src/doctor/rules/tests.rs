@@ -58,6 +58,8 @@ fn a_trunk_needs_a_pattern_and_is_mended_by_good_calls() {
         ice_failed {"examined":100,"symptoms":{"ice_failed":{"count":5},"dtls_failed":{"count":4}}}
         dtls_failed {"examined":100,"symptoms":{"ice_failed":{"count":4},"dtls_failed":{"count":5}}}
         wrong_fingerprint {"examined":100,"symptoms":{"wrong_fingerprint":{"count":1}}}
+        caller_id_refused {"examined":100,"symptoms":{"caller_id_refused":{"count":2}}}
+        {"examined":100,"symptoms":{"caller_id_refused":{"count":1}}}
         few_answers {"sent":20,"failed":10}
         slow_setup {"sent":50,"failed":20,"slow":10}
         calls_refused {"attempts":20,"causes":{"no_route":{"count":10}}}

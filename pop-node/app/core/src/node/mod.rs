@@ -7,7 +7,6 @@
 
 mod admission;
 mod api;
-mod caller_ids;
 mod conference;
 mod ended_calls;
 mod guests;

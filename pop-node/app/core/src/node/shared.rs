@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use pop_core::pop::{CallStream, Initiator};
 use pop_core::random::splitmix;
-use pop_core::view::View;
+use pop_core::view::{CallerIds, View};
 use pop_media::media::Media;
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as ProgramKind;
@@ -15,7 +15,6 @@ use proto::control::App;
 use proto::id::{Epoch, PopId, StreamId};
 use proto::time::Instant;
 
-use super::caller_ids::CallerIds;
 use super::types::{Command, Counters, NodeConfig};
 use crate::centre::ToRouter;
 use crate::document::Hook;

@@ -263,6 +263,9 @@ impl Inviting {
         {
             turn.note_mismatch(&self.request, response);
         }
+        if response.status == Status::FORBIDDEN {
+            turn.note_forbidden(&self.wanted.caller, response);
+        }
         let mut refusal = servers::refusal(response);
         match redirect::read(response, &self.wanted, turn) {
             Some(redirect::Redirect::Servers(servers)) => {

@@ -42,6 +42,7 @@ use super::{
     Half, HalfParams, Input, Leg, LegSetup, LinkInput, MediaInput, Side, SipInput, State, Turn,
     media,
 };
+use crate::caller::own;
 use crate::resources::{
     Begin, CallerRefusal, Demand, Details, EndCause, Handle, Link, Record, Refusal, Resources,
     is_lost,
@@ -62,6 +63,8 @@ struct ValidatedSetup {
     to: E164,
     address: Option<Box<proto::call::SipAddress>>,
     caller: Box<proto::call::Caller>,
+    /// The real caller, if the trunk is shown an own number instead.
+    replaced: Option<Box<proto::call::Caller>>,
     max_forwards: u32,
     is_urgent: bool,
     sip_call_id: String,
@@ -98,6 +101,7 @@ impl ValidatedSetup {
             to: view.parse_called(&setup.to)?,
             address: setup.address,
             caller,
+            replaced: None,
             max_forwards: setup.max_forwards.min(255),
             is_urgent: setup.is_urgent,
             sip_call_id: setup.sip_call_id,
@@ -158,15 +162,19 @@ pub(super) fn begin(
         &back,
         Kind::Progress(CallProgress { status: Status::TRYING.into(), ..<_>::default() }),
     );
+    let real = wanted.replaced.as_ref().unwrap_or(&wanted.caller);
     let record = Record {
         trunk_out: Some(wanted.trunk.clone()),
         peer: back.peer().cloned(),
         attempts: 1,
         ..Record::new(
-            wanted.from.clone(),
+            wanted
+                .replaced
+                .as_ref()
+                .map_or(wanted.from.clone(), |real| E164::parse(&real.number).ok()),
             wanted.to.clone(),
             Details {
-                withheld: wanted.caller.withheld,
+                withheld: real.withheld,
                 is_sos: !wanted.caller.service.is_empty(),
                 ..<_>::default()
             },
@@ -193,7 +201,7 @@ fn check(
     key: crate::resources::CallKey,
     call_id: CallId,
     back: &Link,
-    setup: CallSetup,
+    mut setup: CallSetup,
     resources: &mut Resources,
     now: Instant,
 ) -> Result<(ValidatedSetup, control::Trunk), (Status, Refusal)> {
@@ -212,12 +220,16 @@ fn check(
     };
     let charge = super::cap_check::read(&setup, &resources.view);
     let is_exempt = super::cap_check::is_exempt(&setup, &resources.view);
+    // Permissions and charges go by the real caller, and the signature by the one that is shown.
+    let own_numbers = &mut resources.caller_checks.own_numbers;
+    let replaced = own::replace_foreign(&mut setup, &resources.view, own_numbers, now);
     let callee = TrunkId::new(&setup.trunk_id).ok().and_then(|id| resources.view.trunk(&id));
     let attestation = callee
         .is_some_and(proto::profile::identity::signs)
         .then(|| attest(&setup, &resources.view));
     let mut wanted = ValidatedSetup::of(setup, &resources.view)
         .ok_or((Status::SERVER_INTERNAL_ERROR, Refusal::BadPeerMessage))?;
+    wanted.replaced = replaced;
     let is_emergency = crate::caller::emergency::is_emergency(&wanted.caller, &wanted.to);
     if back.peer().is_some()
         && (resources.is_overloaded(Demand { is_emergency, is_transcoded: false })

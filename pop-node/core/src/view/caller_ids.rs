@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use pop_core::view::View;
 use proto::id::Revision;
 use proto::time::{Duration, Instant};
 
-/// Listing a tenant's numbers visits those of the whole mesh, on the thread that mixes audio.
+use super::View;
+
+/// Listing a tenant's numbers visits those of the whole mesh, on a thread that calls wait for.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -16,27 +17,21 @@ struct Numbers {
     listed_at: Instant,
 }
 
-/// The numbers of each tenant with a centre that has called out.
+/// The numbers of each tenant that has called out. Those of a tenant without a centre are dropped once stale.
 #[derive(Debug, Default)]
-pub(super) struct CallerIds(BTreeMap<String, Numbers>);
+pub struct CallerIds(BTreeMap<String, Numbers>);
 
 impl CallerIds {
     /// Returns the tenant's active number that shares the most leading digits with `to`, and of equals the
     /// first. It may be a few seconds out of date.
-    pub(super) fn choose(
-        &mut self,
-        view: &View,
-        tenant: &str,
-        to: &str,
-        now: Instant,
-    ) -> Option<&str> {
+    pub fn choose(&mut self, view: &View, tenant: &str, to: &str, now: Instant) -> Option<&str> {
         let revision = view.revision();
         let is_stale =
             |it: &Numbers| it.revision != revision && it.listed_at + REFRESH_INTERVAL <= now;
         if self.0.get(tenant).is_none_or(is_stale) {
-            let mut sorted = view.list_active_numbers(tenant);
+            let mut sorted = view.numbers.list_active(tenant);
             sorted.sort_unstable();
-            self.0.retain(|tenant, _| view.centre(tenant).is_some());
+            self.0.retain(|tenant, it| view.centre(tenant).is_some() || !is_stale(it));
             self.0.insert(tenant.to_owned(), Numbers { sorted, revision, listed_at: now });
         }
         let sorted = &self.0.get(tenant)?.sorted;
@@ -49,10 +44,10 @@ impl CallerIds {
 
 #[cfg(test)]
 mod tests {
-    use pop_core::view::ViewUpdate;
     use proto::control::{Number, NumberState, Resource, resource};
 
     use super::*;
+    use crate::view::ViewUpdate;
 
     #[test]
     fn the_closest_number_is_an_active_one_of_the_tenant() {
