@@ -80,6 +80,8 @@ pub(super) struct Shell {
     pub(super) next_incoming: u64,
     /// A second, and the re-INVITEs in it.
     pub(super) reinvites: (u64, u32),
+    /// The same for new calls.
+    pub(super) invites: (u64, u32),
     shown: Instant,
     stop: bool,
 }
@@ -130,6 +132,7 @@ impl Shell {
             rng,
             next_incoming: 1,
             reinvites: (0, 0),
+            invites: (0, 0),
             shown: Self::now(),
             stop: false,
         };

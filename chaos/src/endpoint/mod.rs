@@ -137,6 +137,8 @@ pub struct Config {
     pub reinvites: BTreeMap<String, Reinvite>,
     /// It answers 503 to more re-INVITEs a second.
     pub reinvite_rate: Option<u32>,
+    /// It answers 503 to more new calls a second.
+    pub call_rate: Option<u32>,
     /// The share of calls in which it sends RTP: see [`has_audio`].
     pub audio_percent: u8,
     /// Write down when each packet was heard, in place of the sound.
@@ -170,6 +172,7 @@ impl Config {
             reinvite: Reinvite::Follow,
             reinvites: BTreeMap::new(),
             reinvite_rate: None,
+            call_rate: None,
             audio_percent: 100,
             packet_log: false,
             packet_stride: 1,

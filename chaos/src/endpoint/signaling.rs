@@ -178,10 +178,7 @@ impl Shell {
         let refusal = match reinvite {
             Reinvite::KeepMediaTarget | Reinvite::KeepSrtpKey | Reinvite::KeepContact => None,
             Reinvite::Follow => {
-                let second = now.as_millis() / 1_000;
-                let (began, count) = self.reinvites;
-                self.reinvites = (second, if began == second { count + 1 } else { 1 });
-                self.config.reinvite_rate.filter(|rate| self.reinvites.1 > *rate).map(|_| 503)
+                exceeds(self.config.reinvite_rate, &mut self.reinvites, now).then_some(503)
             }
             Reinvite::Ignore => Some(0),
             Reinvite::Refuse(status) => Some(status),
@@ -207,7 +204,7 @@ impl Shell {
         request: &Request,
         now: Instant,
     ) -> Result<(), Status> {
-        if self.calls.len() >= CALLS_MAX {
+        if self.calls.len() >= CALLS_MAX || exceeds(self.config.call_rate, &mut self.invites, now) {
             return Err(Status::SERVICE_UNAVAILABLE);
         }
         let to = request.uri.user_unescaped().ok_or(Status::NOT_FOUND)?;
@@ -451,4 +448,12 @@ fn call_up(call: Option<&mut Call>, dialog: Dialog, until: Option<Instant>) {
     if let Some(call) = call {
         call.state = State::Up { dialog: Box::new(dialog), until };
     }
+}
+
+/// Counts a request in its second, and returns whether it is beyond the rate.
+fn exceeds(rate: Option<u32>, (began, count): &mut (u64, u32), now: Instant) -> bool {
+    let second = now.as_millis() / 1_000;
+    *count = if *began == second { *count + 1 } else { 1 };
+    *began = second;
+    rate.is_some_and(|rate| *count > rate)
 }

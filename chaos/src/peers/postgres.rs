@@ -55,6 +55,25 @@ impl Postgres {
         Ok(Self { url, port, pid, _script: script })
     }
 
+    /// Gives it a certificate for 127.0.0.1 and db.example.com, and returns that of its CA.
+    pub async fn enable_tls(&self) -> Result<String> {
+        let new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc";
+        let commands = format!(
+            "{new} -subj /CN=ca -keyout ca.key -out ca.crt && \
+             {new} -subj /CN=db -keyout server.key -out server.crt -CA ca.crt -CAkey ca.key \
+             -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1,DNS:db.example.com"
+        );
+        // The server must own its key.
+        self.query(&format!("COPY (SELECT WHERE false) TO PROGRAM '{commands}'")).await?;
+        self.query("ALTER SYSTEM SET ssl = on").await?;
+        self.query("SELECT pg_reload_conf()").await?;
+        eventually("the server offers TLS", SYNC_TIMEOUT, async || {
+            Ok((self.query("SHOW ssl").await? == "on").then_some(()))
+        })
+        .await?;
+        self.query("SELECT pg_read_file('ca.crt')").await
+    }
+
     /// Makes it stop answering without an error, as in a lost region.
     pub fn freeze(&self) {
         signal_tree(self.pid, Signal::STOP);
