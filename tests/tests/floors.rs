@@ -97,7 +97,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("desk-automation", "desk-platform desk-records proto"),
     (
         "desk-voice",
-        "desk-automation desk-platform desk-records mesh-formats mesh-host mesh-storage proto",
+        "desk-automation desk-core desk-platform desk-records mesh-formats mesh-host mesh-storage proto",
     ),
     (
         "desk-operations",
