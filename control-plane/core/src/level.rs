@@ -24,7 +24,7 @@ use crate::{config, object};
 /// Level 11 adds `failover.reinvite` and the results of failover tests, the `web_url` and `site` of POPs, the automatic
 /// promotion of learners, and revoked login tokens. At that level a centre cannot name another tenant's trunk,
 /// objects leave their sets, and a menu's prompt may have both `say` and `play`.
-/// Level 12 adds the trunk options of `has_level_12_options`, and the `grace_minutes` of caps.
+/// Level 12 adds failover proofs, the trunk options of `has_level_12_options`, and the `grace_minutes` of caps.
 pub const LEVELS: (u32, u32) = (1, 12);
 
 /// The level that adds the results of failover tests.
@@ -32,6 +32,9 @@ pub const FAILOVER_TESTS: u32 = 11;
 
 /// The level that adds `identity.own_caller_only`.
 pub const OWN_CALLER_ONLY: u32 = 12;
+
+/// The level that adds inbound failover tests, and a result for each direction and standby.
+pub const FAILOVER_PROOFS: u32 = 12;
 
 /// The level that adds the revocation of login tokens.
 const USER_REVOCATIONS: u32 = 11;
@@ -250,6 +253,9 @@ fn fields_level(kind: &Kind) -> u32 {
         }
         Kind::PutCap(cap) if cap.grace_minutes > 0 => 12,
         Kind::LeaseCaps(report) if report.uses.iter().any(|usage| usage.is_in_grace) => 12,
+        Kind::RecordFailoverTest(test) if test.inbound || !test.fingerprint.is_empty() => {
+            FAILOVER_PROOFS
+        }
         Kind::PutObject(put) => level_of_kind(&put.key),
         Kind::DeleteObject(delete) => level_of_kind(&delete.key),
         Kind::ChangeMembers(all) if all.changes.iter().any(asks_for_promotion) => AUTO_PROMOTE,

@@ -339,7 +339,7 @@ fn limited_trunk() -> Kind {
     Kind::PutTrunk(trunk)
 }
 
-fn failover_test() -> [Kind; 2] {
+fn failover_test() -> [Kind; 3] {
     let mut trunk = c::Trunk { trunk_id: "tested".into(), ..trunk() };
     proto::profile::set(&mut trunk, "failover.reinvite=false").unwrap();
     let test = c::FailoverTest {
@@ -349,9 +349,11 @@ fn failover_test() -> [Kind; 2] {
         pop_id: "fra1".into(),
         standby_pop_id: "iad1".into(),
         call_id: "07".repeat(16),
-        tested_ms: 0,
+        fingerprint: "0123456789abcdef".into(),
+        ..<_>::default()
     };
-    [Kind::PutTrunk(trunk), Kind::RecordFailoverTest(test)]
+    let inbound = c::FailoverTest { inbound: true, ..test.clone() };
+    [Kind::PutTrunk(trunk), Kind::RecordFailoverTest(test), Kind::RecordFailoverTest(inbound)]
 }
 
 fn user_revocation() -> Kind {

@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use proto::control::TestTrunkRequest;
 use proto::control::routing_client::RoutingClient;
-use serde_json::Value;
+use proto::control::{FailoverProof, TestTrunkRequest};
+use serde_json::{Value, json};
 
 use crate::connect::{Mesh, new_request_id};
-use crate::table::Printer;
+use crate::table::{Printer, note};
+use crate::trunks::proof::Proof;
 
 /// A number reserved for fiction, which reaches nobody.
 const FICTITIOUS_NUMBER: &str = "+12025550100";
@@ -18,41 +19,49 @@ const FICTITIOUS_NUMBER: &str = "+12025550100";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A POP ends a test within 45 s, or a failover test within 80 s.
 const TEST_CALL_TIMEOUT: Duration = Duration::from_secs(100);
+/// The time in which the operator must dial.
+const INBOUND_CALL_TIMEOUT: Duration = Duration::from_secs(120);
+const WHEN_TO_HANG_UP: &str = "The call moves 3 s after the answer. Speak, and hang up about 10 s after the answer, to test the BYE.";
 
 #[derive(Args)]
 pub(crate) struct TestTrunk {
     /// Trunk id
     id: String,
-    /// Number to call, such as your own phone or an echo test [default: +12025550100, a fictitious number]
+    /// Number to call, such as your own phone or an echo test; with --inbound, your number that you dial [default: +12025550100, a fictitious number]
     #[arg(long, value_name = "NUMBER")]
     to: Option<String>,
-    /// Caller ID; many carriers require a number that they assigned [default: anonymous]
+    /// Caller ID; many carriers require a number that they assigned. With --inbound, the phone that you call from [default: anonymous]
     #[arg(long, value_name = "NUMBER")]
     from: Option<String>,
-    /// POP that places the call [default: the trunk's first live POP]
+    /// POP that places or awaits the call [default: a live POP of the trunk; with --inbound, all]
     #[arg(long)]
     pop: Option<String>,
-    /// Also move the call to another POP, and store whether the carrier follows; best with a number that echoes
+    /// Also move the call to another POP, and store whether the carrier follows; hang up 10 s after the answer
     #[arg(long)]
     failover: bool,
-    /// POP to which --failover moves the call [default: a live one, if possible of the trunk]
+    /// Wait for your call from --from to --to, and test with that; other calls are routed as usual
+    #[arg(long, requires_all = ["failover", "from", "to"])]
+    inbound: bool,
+    /// POP to which --failover moves the call [default: a live one that is still to be proved]
     #[arg(long, value_name = "POP", requires = "failover")]
     standby: Option<String>,
 }
 
 pub(crate) async fn run(test: TestTrunk, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
+    let called = plain(test.to.as_deref().unwrap_or(FICTITIOUS_NUMBER));
     let mut request = TestTrunkRequest {
         trunk_id: test.id,
         test_id: new_request_id(),
-        to: plain(test.to.as_deref().unwrap_or(FICTITIOUS_NUMBER)),
         from: plain(&test.from.unwrap_or_default()),
         pop_id: test.pop.unwrap_or_default(),
-        begun: false,
         failover: test.failover,
         standby_pop_id: test.standby.unwrap_or_default(),
+        ..TestTrunkRequest::default()
     };
-    let began = Instant::now();
-    while began.elapsed() < TEST_CALL_TIMEOUT {
+    *(if test.inbound { &mut request.inbound_to } else { &mut request.to }) = called.clone();
+    let mut deadline = Instant::now() + TEST_CALL_TIMEOUT;
+    let mut waiting_pops = None;
+    while Instant::now() < deadline {
         let ask = async |channel, request| RoutingClient::new(channel).test_trunk(request).await;
         let response = mesh.call(request.clone(), ask).await?;
         request.pop_id = response.pop_id;
@@ -61,28 +70,82 @@ pub(crate) async fn run(test: TestTrunk, mesh: &Mesh, printer: &Printer) -> Resu
             .context("the POP's response is not valid JSON")?;
         match document.get("state").and_then(Value::as_str) {
             Some("done") => {
-                printer.done(&document, &answer.words)?;
-                let mut works = document.get("works") == Some(&Value::Bool(true));
-                if request.failover {
-                    works &= document.pointer("/failover/result").is_some_and(|it| it == "proved");
-                }
-                return Ok(if works { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+                return report(document, answer.words, response.proof, &request, printer);
+            }
+            Some("waiting") if waiting_pops.is_none() => {
+                let pops = document.get("pops").and_then(Value::as_array).into_iter().flatten();
+                let pops = pops.filter_map(Value::as_str).collect::<Vec<_>>().join(" or ");
+                note(&format!(
+                    "Call {called} from {} now. The test waits {} s at {pops}, and answers with beeps.",
+                    request.from,
+                    INBOUND_CALL_TIMEOUT.as_secs()
+                ));
+                printer.hint(WHEN_TO_HANG_UP);
+                waiting_pops = Some(pops);
+                deadline = Instant::now() + INBOUND_CALL_TIMEOUT;
             }
             Some("calling") if !request.begun => {
                 request.begun = true;
-                let whose = test.to.as_ref().map_or(" (nobody's: --to names a real one)", |_| "");
-                printer.hint(&format!("{} calls {}{whose}", request.pop_id, request.to));
-                if request.failover {
-                    printer.hint("The call moves 3 s after the answer. Hang up about 5 s later, to test the BYE too.");
+                deadline = Instant::now() + TEST_CALL_TIMEOUT;
+                if test.inbound {
+                    printer.hint(&format!("{} has answered your call", request.pop_id));
+                } else {
+                    let whose =
+                        test.to.as_ref().map_or(" (nobody's: --to names a real one)", |_| "");
+                    printer.hint(&format!("{} calls {called}{whose}", request.pop_id));
+                    if request.failover {
+                        printer.hint(WHEN_TO_HANG_UP);
+                    }
                 }
             }
             _ => {}
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    let what =
-        if request.begun { "finish the test" } else { "receive the trunk's latest settings" };
-    bail!("POP {} did not {what} in time: see `meshctl pops` and its log", request.pop_id)
+    let TestTrunkRequest { trunk_id, from, pop_id, begun, .. } = request;
+    match waiting_pops {
+        _ if begun => {
+            bail!("POP {pop_id} did not finish the test in time: see `meshctl pops` and its log")
+        }
+        Some(pops) => bail!(
+            "no call from {from} to {called} reached {pops} through trunk {trunk_id}: the number needs a \
+             route, and your phone must show its number. `meshctl calls find` shows what has arrived"
+        ),
+        None => bail!(
+            "a POP of trunk {trunk_id} did not receive its latest settings in time: see `meshctl pops`"
+        ),
+    }
+}
+
+/// Prints the verdict, and which failover tests the trunk still needs.
+fn report(
+    mut document: Value,
+    mut words: String,
+    proof: Option<FailoverProof>,
+    request: &TestTrunkRequest,
+    printer: &Printer,
+) -> Result<ExitCode> {
+    let text = |pointer| document.pointer(pointer).and_then(Value::as_str);
+    // A POP of 0.4.0 also reports `proved` without the BYE.
+    let has_followed = text("/failover/verdict") == Some("follows");
+    let works = document.get("works") == Some(&Value::Bool(true));
+    let passed = works && (has_followed || !request.failover);
+    if let Some(proof) = proof {
+        let call_id = text("/call_id").unwrap_or_default();
+        let counts = proof.tests.iter().any(|test| test.call_id == call_id && !test.expired);
+        words += "\n";
+        if has_followed && !counts {
+            words += "\nThis test does not count: the trunk or the hosts have changed, the trunk does not accept the standby, or a node runs 0.4.0.";
+        }
+        let proof = Proof::of(&proof);
+        words += &format!("\nFailover of trunk {}: {}.", request.trunk_id, proof.result);
+        words.extend(proof.advice().map(|advice| format!(" {advice}")));
+        if let Some(fields) = document.as_object_mut() {
+            fields.insert("proof".into(), json!(proof));
+        }
+    }
+    printer.done(&document, &words)?;
+    Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Strips separators from a number. The node validates it.

@@ -83,7 +83,8 @@ pub fn trusts_address_alone(trunk: &Trunk) -> bool {
     calls_from_known_address(trunk) && trunk.inbound_auth.is_none() && !has_tls
 }
 
-fn calls_from_known_address(trunk: &Trunk) -> bool {
+/// Returns whether a carrier or PBX may call in through the trunk.
+pub fn calls_from_known_address(trunk: &Trunk) -> bool {
     !trunk.sources.is_empty() || register::Account::of(trunk).is_some()
 }
 

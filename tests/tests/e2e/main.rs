@@ -25,6 +25,7 @@ mod drills;
 mod erase;
 mod explain;
 mod facts;
+mod failover_proof;
 mod faults;
 mod fraud;
 mod garbage;

@@ -15,7 +15,7 @@ use crate::moved::{Caller, MOVED};
 use crate::run;
 
 /// Runs a command whatever its exit code, and returns that with its JSON.
-async fn json(scene: &Scene, line: &str) -> Result<(Option<i32>, Value)> {
+pub(crate) async fn json(scene: &Scene, line: &str) -> Result<(Option<i32>, Value)> {
     let words: Vec<&str> = line.split_whitespace().chain(["--output", "json"]).collect();
     let output = scene.mesh.meshctl_command(&words).output().await?;
     ensure!(!output.stdout.is_empty(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
@@ -101,7 +101,17 @@ fn a_move_without_media_is_undone_in_a_drain_and_recorded_after_a_kill() {
     });
 }
 
-/// Tests a new trunk to a carrier that echoes, and that hangs up 3 s after it has followed.
+/// Hangs up 3 s after the carrier's media has moved to this POP, and never returns.
+pub(crate) async fn hang_up_after_move<T>(carrier: &Agent, standby: SocketAddr) -> T {
+    while !carrier.live().iter().any(|call| call.media_peer == Some(standby.ip())) {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    carrier.hang_up_all();
+    std::future::pending().await
+}
+
+/// Tests a new trunk to a carrier that echoes and hangs up.
 async fn test_failover(
     scene: &Scene,
     port: u16,
@@ -114,15 +124,7 @@ async fn test_failover(
         "trunks put t{port} --pop fra1 --host {host} --port {port} --codec PCMU --srtp required"
     );
     scene.mesh.meshctl_line(&put).await?;
-    let standby = Some(scene.sip("sin1")?.ip());
-    let hang_up = async {
-        while !carrier.live().iter().any(|call| call.media_peer == standby) {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        tokio::time::sleep(Duration::from_secs(3)).await;
-        carrier.hang_up_all();
-        std::future::pending().await
-    };
+    let hang_up = hang_up_after_move(&carrier, scene.sip("sin1")?);
     let test = format!("trunks test t{port} --to {FRA} --failover --standby sin1");
     tokio::select! { report = json(scene, &test) => report, never = hang_up => never }
 }
@@ -153,11 +155,14 @@ fn a_failover_test_tells_carriers_apart_and_moves_no_other_call() {
             let mut stored = doctor["failover"].as_array().into_iter().flatten();
             let stored =
                 stored.find(|one| one["trunk"] == format!("t{port}")).unwrap_or(&Value::Null);
-            assert_eq!(stored["result"], if is_good { "proved" } else { "failed" }, "{doctor}");
+            assert_eq!(stored["result"], if is_good { "unproved" } else { "failed" }, "{doctor}");
             assert_eq!(findings.contains(&format!("failover_test_failed t{port}")), !is_good);
         }
         let preview = scene.mesh.meshctl_line("drills preview pop-loss fra1").await?;
-        for line in ["Failover unproved: carrier-fra1.", "Failover proved: t5200 (to sin1, "] {
+        for line in [
+            "Failover unproved: carrier-fra1, t5200.",
+            "t5200: Still to pass: outbound to iad1. Next: ",
+        ] {
             assert!(preview.contains(line), "{preview}");
         }
         caller.agent.hang_up(caller.number);

@@ -1,6 +1,6 @@
-//! The result of a trunk's last failover test.
+//! The results of failover tests. Below feature level 12, a trunk has one test in place of a proof.
 
-use proto::control::FailoverTest;
+use proto::control::{FailoverProof, FailoverTest};
 
 use super::{Object, Scope};
 use crate::check::{Check, label, text};
@@ -24,6 +24,25 @@ impl Object for FailoverTest {
         label("pop_id", &self.pop_id)?;
         label("standby_pop_id", &self.standby_pop_id)?;
         text("verdict", &self.verdict, 64)?;
+        text("fingerprint", &self.fingerprint, 64)?;
         text("call_id", &self.call_id, 64)
+    }
+}
+
+impl Object for FailoverProof {
+    const COLLECTION: &'static str = "failover_proofs";
+    const NOUN: &'static str = "failover_proof";
+    const MESSAGE: &'static str = "FailoverProof";
+    const ABOUT: &'static str = "";
+    const LEVEL: u32 = crate::level::FAILOVER_PROOFS;
+    const COUNT_MAX: usize = FailoverTest::COUNT_MAX;
+    const SCOPE: Scope = Scope::Mesh;
+
+    fn id(&self) -> &str {
+        &self.trunk_id
+    }
+
+    fn check(&self) -> Check {
+        self.tests.iter().try_for_each(FailoverTest::check)
     }
 }

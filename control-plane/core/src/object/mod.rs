@@ -18,7 +18,8 @@ pub use collection::{Collection, ParsedObject, Released, check_key, delete_comma
 pub(crate) use collection::{check_delete, check_put};
 use prost::Message;
 use proto::control::{
-    AnyObject, CallerShard, Centre, Domain, FailoverTest, ObjectKey, RevokedUsers, Screening,
+    AnyObject, CallerShard, Centre, Domain, FailoverProof, FailoverTest, ObjectKey, RevokedUsers,
+    Screening,
 };
 use sha2::{Digest, Sha256};
 
@@ -31,6 +32,7 @@ pub const COLLECTIONS: &[Collection] =
 /// The kinds that have commands of their own, and that the `Objects` service does not serve.
 const INTERNAL: &[Collection] = &[
     Collection::of::<CallerShard>(),
+    Collection::of::<FailoverProof>(),
     Collection::of::<FailoverTest>(),
     Collection::of::<RevokedUsers>(),
 ];

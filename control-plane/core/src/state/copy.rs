@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::control::{
-    Block, ConfigEntry, FailoverTest, KnownNumbers, Number, PortOrder, Reservation, Resource,
+    Block, ConfigEntry, FailoverProof, KnownNumbers, Number, PortOrder, Reservation, Resource,
     Revocation, Route, Shelf, Trunk,
 };
 use proto::id::Revision;
@@ -90,8 +90,9 @@ impl StateCopy {
         self.0.tables.scan(after.map(str::as_bytes))
     }
 
-    pub fn failover_test(&self, trunk_id: &str) -> Option<FailoverTest> {
-        self.0.failover_test(trunk_id)
+    /// See [`State::failover_proofs`].
+    pub fn failover_proofs(&self, trunks: &[Trunk]) -> Vec<FailoverProof> {
+        self.0.failover_proofs(trunks)
     }
 
     /// Returns the routes by id, after `after`.

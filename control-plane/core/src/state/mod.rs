@@ -23,6 +23,7 @@ mod conflicts;
 mod copy;
 mod dry_run;
 mod expiries;
+mod failover;
 mod grants;
 mod hash;
 mod headline;

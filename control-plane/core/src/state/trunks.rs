@@ -2,23 +2,16 @@
 
 use prost::Message as _;
 use proto::control::{
-    App, FailoverTest, Resource, RouteCandidate, Transport, Trunk, TrunkProfile, resource,
-    resource_key,
+    App, Resource, RouteCandidate, Transport, Trunk, TrunkProfile, resource, resource_key,
 };
 use proto::profile::phone::is_phone;
 use proto::raft::{Done, Reason, Rejected, UpdateTrunk, outcome};
 
 use super::{Answer, State, Step, Store, refuse, rejected};
-use crate::object::{Object as _, Reference};
+use crate::object::Reference;
 use crate::secrets::{hide_passwords, keep_passwords};
 
 pub(crate) const TRUNKS_MAX: usize = 100_000;
-
-/// Returns whether the trunk lists the POPs that its carrier accepts, and this is none of them.
-fn excludes(trunk: &Trunk, pop_id: &str) -> bool {
-    let mut named = trunk.pop_ids.iter().chain(&trunk.accepted_pop_ids);
-    !trunk.accepted_pop_ids.is_empty() && !named.any(|id| id == pop_id || id == "*")
-}
 
 impl<S: Store> State<S> {
     pub(super) fn update_trunk(&mut self, update: &UpdateTrunk, step: &mut Step) -> Answer {
@@ -49,12 +42,7 @@ impl<S: Store> State<S> {
                 return refuse(Reason::Invalid, message);
             }
             self.index.conflicts.remove_trunk(&old);
-            let peer = |of: &Trunk| (of.host.clone(), of.port, of.transport, of.media_encryption);
-            let test = self.failover_test(&trunk.trunk_id);
-            let is_excluded = test.is_some_and(|test| excludes(&trunk, &test.standby_pop_id));
-            if is_excluded || peer(&old) != peer(&trunk) {
-                self.delete_failover_test(&trunk.trunk_id, step)?;
-            }
+            self.delete_outdated_failover_tests(&old, &trunk, step)?;
             trunk.profile = trunk.profile.or(old.profile);
         } else {
             if self.index.trunks >= TRUNKS_MAX {
@@ -84,7 +72,7 @@ impl<S: Store> State<S> {
         self.index.conflicts.remove_trunk(&old);
         self.price_lists_of(trunk_id).iter().for_each(|list| self.remove_prices(list, step));
         self.withdraw_trunk(trunk_id, step);
-        self.delete_failover_test(trunk_id, step)?;
+        self.delete_failover_tests(trunk_id, step)?;
         self.delete_revoked_users(trunk_id, step)?;
         // The next account of this name must not find destinations open that were opened for this one.
         if is_phone(&old) {
@@ -93,36 +81,6 @@ impl<S: Store> State<S> {
         self.tables.delete::<Trunk>(trunk_id);
         step.delete(resource_key::Kind::TrunkId(trunk_id.into()));
         Ok(outcome::Kind::Done(Done {}))
-    }
-
-    pub fn failover_test(&self, trunk_id: &str) -> Option<FailoverTest> {
-        FailoverTest::decode(self.object(&FailoverTest::key("", trunk_id))?.body.as_slice()).ok()
-    }
-
-    pub(super) fn record_failover_test(
-        &mut self,
-        test: &FailoverTest,
-        now_ms: u64,
-        step: &mut Step,
-    ) -> Answer {
-        self.check_exists(&Reference::Trunk(test.trunk_id.clone()))?;
-        // That one standby works says nothing about another that has failed.
-        let is_open = |stored: FailoverTest| {
-            !stored.proved
-                && stored.standby_pop_id != test.standby_pop_id
-                && self.pop(&stored.standby_pop_id).is_some()
-        };
-        if test.proved && self.failover_test(&test.trunk_id).is_some_and(is_open) {
-            return Ok(outcome::Kind::Done(Done {}));
-        }
-        self.put_object(&FailoverTest { tested_ms: now_ms, ..test.clone() }.to_any(), step)
-    }
-
-    fn delete_failover_test(&mut self, trunk_id: &str, step: &mut Step) -> Result<(), Rejected> {
-        if self.failover_test(trunk_id).is_some() {
-            self.delete_object(&FailoverTest::key("", trunk_id), "", step)?;
-        }
-        Ok(())
     }
 
     /// All trunks and apps of these candidates exist.

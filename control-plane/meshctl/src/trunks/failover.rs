@@ -8,17 +8,20 @@ use proto::control::{ListRequest, ListTrunksResponse, ReadConsistency, Trunk};
 use proto::profile::{failover, phone};
 use serde::Serialize;
 
+use super::proof::{Proof, direction};
 use crate::connect::{LIST_BYTES_MAX, Mesh};
 use crate::values::moment;
 
 /// A summary names so many trunks with each result.
 const NAMED_MAX: usize = 10;
 
-#[derive(Clone, Serialize)]
+#[derive(Clone, Default, Serialize)]
 pub(crate) struct FailoverStatus {
     pub(crate) trunk: String,
-    /// `proved`, `unproved` or `failed`.
-    pub(crate) result: &'static str,
+    #[serde(flatten)]
+    pub(crate) proof: Proof,
+    /// This and the next three are of a failed test, or of the last one of a proved trunk.
+    pub(crate) direction: Option<&'static str>,
     pub(crate) verdict: Option<String>,
     pub(crate) standby: Option<String>,
     pub(crate) tested: Option<String>,
@@ -37,11 +40,18 @@ fn is_teams(trunk: &Trunk) -> bool {
 pub(crate) fn statuses(listed: &ListTrunksResponse) -> Vec<FailoverStatus> {
     let tests: BTreeMap<_, _> =
         listed.failover_tests.iter().map(|test| (&test.trunk_id, test)).collect();
+    let proofs: BTreeMap<_, _> =
+        listed.failover_proofs.iter().map(|proof| (&proof.trunk_id, proof)).collect();
     let status = |trunk: &Trunk| {
-        let test = tests.get(&trunk.trunk_id);
+        let proof = proofs.get(&trunk.trunk_id);
+        // A control node of 0.4.0 sends no proofs, and only its failures still count.
+        let test = tests.get(&trunk.trunk_id).filter(|test| proof.is_some() || !test.proved);
+        let result = if test.is_some() { "failed" } else { "unproved" };
+        let without_proof = || Proof { result: result.into(), ..Proof::default() };
         FailoverStatus {
             trunk: trunk.trunk_id.clone(),
-            result: test.map_or("unproved", |test| if test.proved { "proved" } else { "failed" }),
+            proof: proof.map_or_else(without_proof, |proof| Proof::of(proof)),
+            direction: test.map(|test| direction(test)),
             verdict: test.map(|test| test.verdict.clone()),
             standby: test.map(|test| test.standby_pop_id.clone()),
             tested: test.map(|test| moment(test.tested_ms)),
@@ -67,10 +77,12 @@ pub(crate) async fn list_locally(mesh: &Mesh) -> Result<ListTrunksResponse> {
 
 impl FailoverStatus {
     fn describe(&self) -> String {
-        let verdict = self.verdict.as_deref().filter(|_| self.result == "failed");
-        let standby = self.standby.as_ref().map(|pop| format!("to {pop}"));
+        let failure =
+            self.direction.zip(self.standby.as_ref()).filter(|_| self.proof.result == "failed");
+        let failure = failure.map(|(direction, standby)| format!("{direction} to {standby}"));
+        let verdict = self.verdict.as_deref().filter(|_| failure.is_some());
         let details: Vec<&str> =
-            [standby.as_deref(), verdict, self.tested.as_deref()].into_iter().flatten().collect();
+            [failure.as_deref(), verdict, self.tested.as_deref()].into_iter().flatten().collect();
         match details.as_slice() {
             [] => self.trunk.clone(),
             details => format!("{} ({})", self.trunk, details.join(", ")),
@@ -78,20 +90,23 @@ impl FailoverStatus {
     }
 }
 
-/// Returns one line for each result that some trunk has.
+/// Returns a paragraph for each result that some trunk has.
 pub(crate) fn summarize(statuses: &[FailoverStatus]) -> Vec<String> {
     let line = |result: &str| {
         let has_result =
-            |it: &&FailoverStatus| result == if it.reinvite { it.result } else { "off" };
+            |it: &&FailoverStatus| result == if it.reinvite { &it.proof.result } else { "off" };
         let all: Vec<_> = statuses.iter().filter(has_result).collect();
         let mut named: Vec<_> =
             all.iter().take(NAMED_MAX).map(|status| status.describe()).collect();
         named
             .extend((all.len() > NAMED_MAX).then(|| format!("and {} more", all.len() - NAMED_MAX)));
+        let next = |status: &&FailoverStatus| {
+            Some(format!("\n  {}: {}", status.trunk, status.proof.advice()?))
+        };
         let advice = match result {
-            "unproved" => " See `meshctl trunks test --failover`.",
-            "off" => " With failover.reinvite=false, calls end with their POP.",
-            _ => "",
+            "unproved" => all.iter().take(NAMED_MAX).filter_map(next).collect(),
+            "off" => " With failover.reinvite=false, calls end with their POP.".to_owned(),
+            _ => String::new(),
         };
         (!all.is_empty()).then(|| format!("Failover {result}: {}.{advice}", named.join(", ")))
     };

@@ -7,6 +7,7 @@ mod headers;
 mod like;
 mod manual;
 mod profile;
+pub(crate) mod proof;
 mod set;
 pub(crate) mod stats;
 

@@ -4,6 +4,7 @@ mod explain;
 mod options;
 pub(super) mod review;
 mod test_call;
+mod test_pops;
 mod tls;
 
 use control_core::replica::Replica;
@@ -70,18 +71,25 @@ impl Routing for Api {
             let inspect = move |state: StateCopy| {
                 let (trunks, token) = requested
                     .cut(state.trunks(given(&requested.after)), |trunk: &Trunk| &trunk.trunk_id);
-                let tests = trunks.iter().filter_map(|trunk| state.failover_test(&trunk.trunk_id));
-                (tests.collect(), trunks, token)
+                (state.failover_proofs(&trunks), trunks, token)
             };
-            let ((failover_tests, mut trunks, next_page_token), header) =
+            let ((failover_proofs, mut trunks, next_page_token), header) =
                 self.scan(freshness, inspect).await?;
+            let failover_tests =
+                failover_proofs.iter().filter_map(test_call::deciding_test).collect();
             if !revealed {
                 trunks.iter_mut().for_each(hide_passwords);
                 trunks.iter_mut().for_each(secrets::hide_values);
             } else if trunks.iter().any(secrets::has_secrets) {
                 self.0.reads.note(&caller, "trunks/passwords");
             }
-            Ok(ListTrunksResponse { header: Some(header), trunks, next_page_token, failover_tests })
+            Ok(ListTrunksResponse {
+                header: Some(header),
+                trunks,
+                next_page_token,
+                failover_tests,
+                failover_proofs,
+            })
         })
         .await
     }

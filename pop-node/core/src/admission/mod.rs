@@ -34,7 +34,7 @@ pub(crate) use sick::turn_ping_away;
 use self::routing::{find_refusal, needs_transcoding, why_unread};
 use crate::call::{
     Call, EarlyNegotiation, Half, HalfParams, Hunt, Leg, LegSetup, Offer, Reliable, Side,
-    TakeoverHooks, log_unrouted_call, security, timer, too_short, trunk_codecs,
+    log_unrouted_call, security, timer, too_short, trunk_codecs,
 };
 use crate::caller::{CallerIdentification, emergency, identify};
 use crate::dialplan::DialPlan;
@@ -71,14 +71,14 @@ struct AdmittedInvite {
     is_transcoded: bool,
 }
 
-/// Makes an INVITE outside of a dialog a call, or answers it.
+/// Makes an INVITE outside of a dialog a call with `begin`, or answers it.
 pub(crate) fn admit(
     resources: &mut Resources,
     tx: ServerTx,
     flow: Flow,
     mut request: Request,
-    hooks: &mut dyn TakeoverHooks,
     now: Instant,
+    begin: impl FnOnce(Half, Hunt, &mut Resources) -> Call,
 ) -> Option<Call> {
     let trunk_id = find_trunk(resources, &flow, &request).ok();
     let flow =
@@ -115,7 +115,7 @@ pub(crate) fn admit(
         claims,
     };
     match check(resources, &arrival, now) {
-        Ok(admitted) => call(resources, arrival, admitted, hooks, now),
+        Ok(admitted) => call(resources, arrival, admitted, now, begin),
         Err((response, refusal)) => refuse(resources, &arrival, response, refusal, now),
     }
 }
@@ -271,8 +271,8 @@ fn call(
     resources: &mut Resources,
     arrival: Arrival,
     AdmittedInvite { trunk_id, offer, to, candidates, is_transcoded }: AdmittedInvite,
-    hooks: &mut dyn TakeoverHooks,
     now: Instant,
+    begin: impl FnOnce(Half, Hunt, &mut Resources) -> Call,
 ) -> Option<Call> {
     let record = record(&arrival, to, now);
     let lane = resources.ports.idlest();
@@ -332,7 +332,7 @@ fn call(
         checks: None,
         passport: None,
     };
-    Some(Call::ingress(half, hunt, resources, hooks, now))
+    Some(begin(half, hunt, resources))
 }
 
 fn refuse(

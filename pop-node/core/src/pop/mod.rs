@@ -502,9 +502,13 @@ impl Pop {
         }
         let tag = request.headers.to_tag();
         if tag.is_none() && request.method == Method::Invite {
-            if !self.serve(tx, flow, &request, now)
-                && let Some(call) =
-                    admission::admit(&mut self.resources, tx, flow, request, &mut self.guard, now)
+            if self.serve(tx, flow, &request, now) {
+                return;
+            }
+            let begin = |half, hunt, resources: &mut Resources| {
+                self.tests.begin_inbound_call(half, hunt, resources, &mut self.guard, now)
+            };
+            if let Some(call) = admission::admit(&mut self.resources, tx, flow, request, now, begin)
             {
                 self.keep(Box::new(call));
             }

@@ -3,19 +3,27 @@
 use pop_core::pop::{FailoverReport, FailoverVerdict, TestReport, TestVerdict};
 use serde_json::{Value, json};
 
+const HANG_UP: &str = "test again, speak, and hang up about 10 s after the answer";
+
 /// Returns `None` if no move was ordered.
 pub(super) fn describe(report: &TestReport) -> Option<(String, Value)> {
     let failover = report.failover.as_ref()?;
     let verdict = report.failover_verdict()?;
     let (finding, fix) = explain(verdict, failover, report);
     let standby = failover.standby.as_str();
-    let mut words =
-        format!("failover from {} to {standby} {}: {finding}", report.pop, verdict.result());
+    let direction = if report.order.is_inbound { "inbound" } else { "outbound" };
+    let mut words = format!(
+        "{direction} failover from {} to {standby} {}: {finding}",
+        report.pop,
+        verdict.result()
+    );
     words.extend(fix.iter().map(|fix| format!("\n  fix: {fix}")));
     let document = json!({
         "result": verdict.result(),
         "verdict": verdict.name(),
+        "direction": direction,
         "standby": standby,
+        "fingerprint": report.order.fingerprint,
         "status": failover.result.as_ref().map(|result| result.status).filter(|status| *status != 0),
         "finding": finding,
         "fix": fix,
@@ -41,17 +49,16 @@ fn explain(
             return (format!("audio followed in both directions, and the BYE came to {new}"), None);
         }
         FailoverVerdict::FollowsByeUnchecked => (
-            "audio followed in both directions; the callee did not hang up".to_owned(),
-            "to check where the carrier sends its BYE, hang up 6 to 14 s after the answer".to_owned(),
+            format!("audio followed in both directions, but the carrier's BYE came to neither {old} nor {new}"),
+            format!("{HANG_UP}; if you did, have the carrier send its BYE to the Contact of the re-INVITE"),
         ),
         FailoverVerdict::NotTested => explain_obstacle(failover, report),
-        FailoverVerdict::TooShort => (
-            "the callee hung up before the move was checked".to_owned(),
-            "give --to a number that stays on the line for at least 6 s".to_owned(),
-        ),
+        FailoverVerdict::TooShort => {
+            ("the other party hung up before the move was checked".to_owned(), HANG_UP.to_owned())
+        }
         FailoverVerdict::Unverified => (
             format!("its audio reaches {new}, but no echo or RTCP report shows that ours arrives"),
-            "give --to a number that echoes".to_owned(),
+            "have the carrier send RTCP, or test with a phone that echoes, and hang up 10 s after the answer".to_owned(),
         ),
         FailoverVerdict::NoResponse => (format!("the re-INVITE from {new} got no response"), allow_sip),
         FailoverVerdict::Rejected => {
@@ -75,9 +82,12 @@ fn explain(
             format!("have the carrier accept RTP from {new}, with a new SSRC"),
         ),
         FailoverVerdict::ByeToOldAddress => (
-            format!("audio followed, but the carrier sent its BYE to {old}"),
-            "have it use the Contact of a re-INVITE; until then, a moved call ends about 15 s late, \
-             with cause dialog_lost"
+            format!(
+                "the carrier sent its BYE to {old}, not {new}: after the loss of {old}, a hang-up is \
+                 noticed about 15 s late, with cause dialog_lost, and the carrier's re-INVITEs are lost"
+            ),
+            "have it send requests to the Contact of a re-INVITE, not to an address that it noted in \
+             Record-Route; or keep the POP's address with IP failover"
                 .to_owned(),
         ),
     };
@@ -94,10 +104,9 @@ fn explain_obstacle(failover: &FailoverReport, report: &TestReport) -> (String, 
         Some(result) => {
             (format!("POP {new} could not take the call ({})", result.failure), see_pop)
         }
-        None if report.hung_up => (
-            "the callee hung up before the move".to_owned(),
-            "give --to a number that stays on the line for at least 6 s".to_owned(),
-        ),
+        None if report.hung_up => {
+            ("the other party hung up before the move".to_owned(), HANG_UP.to_owned())
+        }
         None => (format!("POP {new} did not report"), see_pop),
     }
 }

@@ -20,14 +20,33 @@ pub(super) async fn run(
     signaling: &mpsc::Sender<StatusRequest>,
     clock: &Clock,
 ) -> Result<PopAnswer, String> {
-    let TestCall { test_id, trunk_id, trunk, to, from, principal, standby_pop_id } = wanted;
+    let TestCall {
+        test_id,
+        trunk_id,
+        trunk,
+        to,
+        from,
+        principal,
+        standby_pop_id,
+        inbound_to,
+        fingerprint,
+    } = wanted;
+    let is_inbound = !inbound_to.is_empty();
+    let to = if is_inbound { inbound_to } else { to };
     let number = |text: &str| E164::parse(text).map_err(|error| format!("a number {error}"));
     let order = match trunk {
         Some(trunk) => {
             let from = (!from.is_empty()).then(|| number(&from)).transpose()?;
             let standby = (!standby_pop_id.is_empty()).then(|| PopId::new(&standby_pop_id));
             let standby = standby.transpose().map_err(|error| format!("standby_pop_id {error}"))?;
-            Some(Box::new(TestOrder { trunk, to: number(&to)?, from, standby }))
+            Some(Box::new(TestOrder {
+                trunk,
+                to: number(&to)?,
+                from,
+                standby,
+                is_inbound,
+                fingerprint,
+            }))
         }
         None => None,
     };
@@ -37,9 +56,11 @@ pub(super) async fn run(
     let state = match state.await?.map_err(|refusal| refusal.to_string())? {
         TestState::Done(report) => return Ok(done(&report, clock)),
         TestState::Behind => "behind",
+        TestState::Waiting => "waiting",
         TestState::Calling => {
             if let Some(to) = called {
-                tracing::info!(by = principal, trunk = trunk_id, %to, "placing a test call");
+                let verb = if is_inbound { "answering" } else { "placing" };
+                tracing::info!(by = principal, trunk = trunk_id, %to, "{verb} a test call");
             }
             "calling"
         }
@@ -59,13 +80,16 @@ fn done(report: &TestReport, clock: &Clock) -> PopAnswer {
     };
     let pop = &report.pop;
     let to = report.order.to.as_str();
+    let is_inbound = report.order.is_inbound;
+    let place = if is_inbound { "at" } else { "from" };
     let lines = [
         Some(format!("trunk {trunk} {outcome}: {finding}")),
         fix.map(|fix| format!("fix: {fix}")),
         audio(report),
-        report.call_id.map(|id| format!("call: {id} from POP {pop} to {to}")),
+        report.call_id.map(|id| format!("call: {id} {place} POP {pop} to {to}")),
     ];
-    let checks = report.checks();
+    // The checks are about reaching the carrier.
+    let checks = if is_inbound { Vec::new() } else { report.checks() };
     let checked = checks.iter().map(|c| format!("{} {}: {}", c.topic, c.grade.name(), c.finding));
     let mut words = lines.into_iter().flatten().chain(checked).collect::<Vec<_>>().join("\n  ");
     let mut document = json!({
@@ -124,13 +148,16 @@ fn explain(report: &TestReport) -> (String, Option<&'static str>) {
     let (status, phrase) =
         report.response.clone().map(|(status, phrase)| (status.code(), phrase)).unwrap_or_default();
     let reported = format!("{peer} responded {status} {phrase}");
+    let is_inbound = report.order.is_inbound;
+    let connected = format!("{peer} {}", if is_inbound { "called" } else { "answered" });
     let (finding, fix) = match report.verdict() {
         TestVerdict::Works => {
             let heard = match report.heard.and_then(|heard| heard.echo) {
                 Some(delay) => format!("the test tones were echoed after {} ms", delay.as_millis()),
+                None if is_inbound => "its audio arrives; ours does if you heard beeps".into(),
                 None => "its audio arrives; ours does if the callee heard beeps".into(),
             };
-            return (format!("{peer} answered, and {heard}"), None);
+            return (format!("{connected}, and {heard}"), None);
         }
         TestVerdict::NotTested => explain_obstacle(report),
         TestVerdict::Unresolved | TestVerdict::Unreachable | TestVerdict::NoResponse => {
@@ -161,16 +188,20 @@ fn explain(report: &TestReport) -> (String, Option<&'static str>) {
             "set the trunk's --codec and --srtp to what the carrier wants",
         ),
         TestVerdict::NoAudio | TestVerdict::Silence if report.hung_up => (
-            format!("{peer} answered, and hung up before any audio arrived"),
-            "give --to a number that speaks or echoes for five seconds",
+            format!("{connected}, and hung up before any audio arrived"),
+            if is_inbound {
+                "stay on the line, and speak"
+            } else {
+                "give --to a number that speaks or echoes for five seconds"
+            },
         ),
-        TestVerdict::NoAudio => no_audio(report, &peer),
+        TestVerdict::NoAudio => no_audio(report, &connected),
         TestVerdict::Silence => (
-            format!("{peer} answered and its packets arrive, but they contain only silence"),
+            format!("{connected} and its packets arrive, but they contain only silence"),
             "speak during the test; with an echo number, this means that our audio does not reach it",
         ),
         TestVerdict::PoorAudio => (
-            format!("{peer} answered, but too many of its packets are lost"),
+            format!("{connected}, but too many of its packets are lost"),
             "look at the network between carrier and POP; compare with another --pop",
         ),
     };
@@ -183,7 +214,8 @@ fn explain_obstacle(report: &TestReport) -> (String, &'static str) {
         "trunk_full" => "wait until the trunk has fewer calls, or raise its --max-calls",
         _ => "look at that POP's log and test again, or name another with --pop",
     };
-    (format!("POP {} could not make the call ({why})", report.pop), fix)
+    let verb = if report.order.is_inbound { "complete" } else { "make" };
+    (format!("POP {} could not {verb} the call ({why})", report.pop), fix)
 }
 
 fn not_reached(report: &TestReport) -> (String, &'static str) {
@@ -232,10 +264,10 @@ const fn fix_of_status(status: u16) -> &'static str {
     }
 }
 
-fn no_audio(report: &TestReport, peer: &str) -> (String, &'static str) {
+fn no_audio(report: &TestReport, connected: &str) -> (String, &'static str) {
     let Some((reason, source)) = report.heard.and_then(|heard| heard.dropped) else {
         return (
-            format!("{peer} answered, but no audio arrived"),
+            format!("{connected}, but no audio arrived"),
             "open the POP's [media] ports for UDP, see that the carrier reaches its [media] \
              address, and name the carrier's media addresses in --source",
         );
@@ -247,5 +279,5 @@ fn no_audio(report: &TestReport, peer: &str) -> (String, &'static str) {
         }
         _ => "it is not the negotiated codec: give the trunk one --codec, or ask the carrier",
     };
-    (format!("{peer} answered, but audio from {source} is dropped ({})", reason.name()), fix)
+    (format!("{connected}, but audio from {source} is dropped ({})", reason.name()), fix)
 }

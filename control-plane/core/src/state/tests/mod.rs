@@ -17,6 +17,7 @@ mod amend;
 mod apps;
 mod config;
 mod copies;
+mod failover;
 mod held;
 mod model;
 mod objects;

@@ -4,6 +4,7 @@ use mesh_host::diagnosis::Finding;
 use mesh_identity::first::VOTERS_WANTED;
 
 use crate::doctor::gather::Facts;
+use crate::trunks::proof::{INBOUND, StoredTest};
 
 /// A note names so many trunks or centres.
 const NAMED_MAX: usize = 10;
@@ -86,19 +87,29 @@ fn centres(facts: &Facts) -> Option<Finding> {
     about(Finding::new("centre_one_node", sentence, fix), single.collect())
 }
 
-/// The mesh cannot read a carrier's list. Calls at two POPs, or a call that followed a failover, suggest it.
+/// The mesh cannot read a carrier's list, so only a call that arrives shows that it has a POP's address.
 fn carriers(facts: &Facts) -> Option<Finding> {
-    let is_unproved = |id: &&String| {
-        let reports = facts.pops.iter().filter_map(|site| site.facts.as_ref()?.trunks.get(*id));
-        let called = reports.filter(|trunk| trunk.attempts > trunk.sent).count();
-        let is_proved = facts.failover.iter().any(|it| it.trunk == **id && it.result == "proved");
-        facts.trunks.get(*id).is_some_and(|pops| pops.len() > 1) && called < 2 && !is_proved
+    let was_called = |id: &String, pop: &String| {
+        let site = facts.pops.iter().find(|site| site.name == *pop);
+        let calls = site.and_then(|site| site.facts.as_ref()?.trunks.get(id));
+        let status = facts.failover.iter().find(|status| status.trunk == *id);
+        let is_arrival =
+            |test: &StoredTest| test.direction == INBOUND && test.pop == *pop && !test.expired;
+        calls.is_some_and(|calls| calls.attempts > calls.sent)
+            || status.is_some_and(|status| status.proof.tests.iter().any(is_arrival))
+    };
+    let not_called = |id: &String| {
+        let pops = facts.trunks.get(id).filter(|pops| pops.len() > 1)?;
+        let pops: Vec<&str> =
+            pops.iter().filter(|pop| !was_called(id, pop)).map(String::as_str).collect();
+        (!pops.is_empty()).then(|| format!("{id} at {}", pops.join(" and ")))
     };
     let carriers = facts.inbound_trunks.iter().filter(|id| !facts.accounts.contains(*id));
-    let sentence = "The carriers of these trunks may know the address of only one POP.";
-    let fix = "Enter every SIP address of `meshctl pops` at the carrier, then: meshctl trunks test TRUNK --failover";
+    let sentence =
+        "The carriers of these trunks have not called every POP, and may not know its address.";
+    let fix = "Enter every SIP address of `meshctl pops` at the carrier. To check one, cordon the other POPs and call your number.";
     about(
         Finding::new("carrier_addresses", sentence, fix),
-        carriers.filter(is_unproved).cloned().collect(),
+        carriers.filter_map(not_called).collect(),
     )
 }

@@ -350,7 +350,19 @@ fn trunks_centres_and_carriers_with_one_host_are_notes() {
 
     facts.centres = centre(&["eu", "us"]);
     facts.trunks.values_mut().for_each(|pops| pops.push("iad1".into()));
-    assert_eq!(notes(&facts), "carrier_addresses carrier");
+    assert_eq!(notes(&facts), "carrier_addresses carrier at fra1 and iad1");
+    for (direction, expired, left) in [
+        ("outbound", false, "fra1 and iad1"),
+        ("inbound", true, "fra1 and iad1"),
+        ("inbound", false, "iad1"),
+    ] {
+        use crate::trunks::{failover::FailoverStatus, proof};
+        let (pop, standby) = ("fra1".into(), "iad1".into());
+        let tests = vec![proof::StoredTest { direction, pop, standby, expired, ..<_>::default() }];
+        let proof = proof::Proof { result: "proved".into(), tests, ..<_>::default() };
+        facts.failover = vec![FailoverStatus { trunk: "carrier".into(), proof, ..<_>::default() }];
+        assert_eq!(notes(&facts), format!("carrier_addresses carrier at {left}"));
+    }
     for site in &mut facts.pops {
         site.facts =
             Some(from_value(json!({ "trunks": { "carrier": { "attempts": 1 } } })).unwrap());

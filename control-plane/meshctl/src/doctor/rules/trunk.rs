@@ -90,7 +90,7 @@ pub(crate) fn open_transit(id: &str) -> Finding {
 pub(crate) fn doubtful_failover(status: &FailoverStatus) -> Option<Finding> {
     let id = &status.trunk;
     let turn_off = format!("meshctl trunks set {id} failover.reinvite=false");
-    let finding = match (status.result, status.is_teams) {
+    let finding = match (status.proof.result.as_str(), status.is_teams) {
         _ if !status.reinvite => return None,
         ("unproved" | "failed", true) => Finding::new(
             "teams_reinvite",
@@ -101,12 +101,11 @@ pub(crate) fn doubtful_failover(status: &FailoverStatus) -> Option<Finding> {
         ("failed", false) => {
             let [verdict, standby, tested] =
                 [&status.verdict, &status.standby, &status.tested].map(|text| text.as_deref().unwrap_or_default());
-            let fix = format!(
-                "meshctl trunks test {id} --to NUMBER --failover --standby {standby} says what to ask of the carrier. If it cannot \
-                 follow: {turn_off}"
-            );
+            let direction = status.direction.unwrap_or_default();
+            let command = crate::trunks::proof::command(id, direction, standby);
+            let fix = format!("{command} says what to ask of the carrier. If it cannot follow: {turn_off}");
             Finding::new("failover_test_failed", "The carrier did not follow a test call to another POP.", &fix)
-                .because(format!("the move to {standby} at {tested} ended with {verdict}"))
+                .because(format!("the move of an {direction} call to {standby} at {tested} ended with {verdict}"))
         }
         _ => return None,
     };

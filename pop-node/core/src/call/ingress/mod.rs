@@ -35,7 +35,7 @@ use super::timer::{self, SessionTimerParams, TimerRequest};
 use super::{
     Half, Input, LinkInput, MediaInput, SipInput, State, Turn, cause, early, is_of, media, status,
 };
-use crate::resources::{Begin, EndCause, Handle, Link, Refusal};
+use crate::resources::{Begin, EndCause, Handle, Link, Refusal, Resources};
 use crate::route::{Candidate, Sample, Target};
 
 #[derive(Debug)]
@@ -146,13 +146,14 @@ impl Hunt {
         proto::time::earlier(self.hunt_progress.attempt.as_ref().map(Attempt::deadline), limit)
     }
 
+    /// Counts the call, and notes where its caller is.
+    pub(super) fn arrive(&mut self, half: &Half, resources: &mut Resources) {
+        resources.counters.calls_in += 1;
+        self.dialog.locate_sender(&self.request, half.leg.sip.flow, half.leg.sip.options.nat());
+    }
+
     pub(super) fn start(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
-        turn.resources.counters.calls_in += 1;
-        self.dialog.locate_sender(
-            &self.request,
-            turn.half.leg.sip.flow,
-            turn.half.leg.sip.options.nat(),
-        );
+        self.arrive(turn.half, turn.resources);
         match PendingChecks::begin(&self, turn) {
             Some(checks) => self.check_caller(checks, turn),
             None => self.next(turn),

@@ -1,19 +1,44 @@
-//! The move of a test call (`probe/trunk_test`), which has no guardians and no other half.
+//! The answer and move of a test call (`probe/trunk_test`), which has no guardians and no other half.
 
 use prost::Message as _;
-use proto::call::Capsule;
+use proto::call::call_message::Kind;
+use proto::call::{CallAnswer, Capsule, Media};
 use proto::id::PopId;
 use proto::time::{Duration, Instant};
 
 use super::capsule::RestoredHalf;
 use super::{AdoptParams, JUMPS_MAX, raise_cseq};
-use crate::call::{Call, Side, State, TakeoverHooks, Turn};
+use crate::call::{Call, Half, Hunt, Input, Side, State, TakeoverHooks, Turn, media};
 use crate::resources::{CallKey, Handle, Link, Resources};
 
 /// Longer than any test.
 const QUIET_TIME: Duration = Duration::from_secs(60);
 
 impl Call {
+    /// Answers an inbound call without trying its candidates. The half reports to `test`.
+    pub(crate) fn answer_test(
+        mut half: Half,
+        mut hunt: Hunt,
+        test: CallKey,
+        resources: &mut Resources,
+        hooks: &mut dyn TakeoverHooks,
+        now: Instant,
+    ) -> Self {
+        half.is_test = true;
+        half.link = Some(Link::Local(test));
+        hunt.candidates.clear();
+        hunt.arrive(&half, resources);
+        // Beeps need a codec that is encoded here.
+        let offered = media::codecs(&hunt.media(&half));
+        let codec = offered.into_iter().min_by_key(|codec| codec.is_relayed());
+        let codecs = Vec::from_iter(codec.map(media::to_proto));
+        let media = Some(Media { codecs, telephone_event: true, ..Media::default() });
+        let mut call = Self { half, state: State::Hunting(Box::new(hunt)) };
+        let answer = Kind::Answer(CallAnswer { media });
+        call.handle(Input::Far(answer), resources, hooks, now);
+        call
+    }
+
     /// Returns the encoded capsule of an answered test call. From now on the half sends no request but a BYE.
     pub(crate) fn offer_test(
         &mut self,
@@ -42,11 +67,13 @@ impl Call {
         now: Instant,
     ) -> Option<Self> {
         let capsule = Capsule::decode(capsule).ok()?;
+        let is_routed = capsule.program.is_some()
+            || capsule.record.as_ref().is_some_and(|record| !record.trunk_out.is_empty());
         let capsule =
             Capsule { charge: None, program: None, phone: None, kept_record: None, ..capsule };
         let restored = RestoredHalf { sends_media: false, ..RestoredHalf::read(capsule, now)? };
         let dialog = Handle::Dialog(restored.dialog.call_id.clone(), restored.dialog.local.tag()?);
-        if restored.name.side != Side::Egress
+        if restored.name.side == Side::Ingress && is_routed
             || hooks.knows_call(restored.name.call_id)
             || resources.index.find(&dialog).is_some()
         {

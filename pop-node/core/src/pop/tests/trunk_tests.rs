@@ -20,7 +20,14 @@ fn fra1() -> PopId {
 
 fn order(world: &World, trunk: &str) -> TestOrder {
     let trunk = world.pops[&fra1()].view().trunk(&TrunkId::new(trunk).unwrap()).unwrap().clone();
-    TestOrder { trunk, to: E164::parse("+4930901820").unwrap(), from: None, standby: None }
+    TestOrder {
+        trunk,
+        to: E164::parse("+4930901820").unwrap(),
+        from: None,
+        standby: None,
+        is_inbound: false,
+        fingerprint: String::new(),
+    }
 }
 
 fn trunk_of(order: &TestOrder) -> TrunkId {
@@ -219,9 +226,30 @@ const SPEECH: ProbeResult = ProbeResult {
 const ECHO: ProbeResult = ProbeResult { echo: Some(Duration::from_millis(40)), ..SPEECH };
 const NOTHING: ProbeResult = ProbeResult { packets: 0, sound: Duration::ZERO, ..SPEECH };
 
-/// Moves a test call to Bob from fra1 to iad1, which hear `before` and `after`. It leaves one record, and
+/// A number that has a route to Carol.
+const OURS: &str = "+6561234567";
+/// The number of every scripted caller.
+const CALLER: &str = "+41446681800";
+
+/// Awaits Bob's call, and moves it to iad1.
+fn inbound_order(world: &World) -> TestOrder {
+    TestOrder {
+        to: E164::parse(OURS).unwrap(),
+        from: E164::parse(CALLER).ok(),
+        standby: PopId::new("iad1").ok(),
+        is_inbound: true,
+        ..order(world, "bob")
+    }
+}
+
+/// Moves a test call with Bob from fra1 to iad1, which hear `before` and `after`. It leaves one record, and
 /// another call does not notice.
-fn moved(answer: &str, [before, after]: [ProbeResult; 2], story: &str) -> FailoverVerdict {
+fn moved(
+    is_inbound: bool,
+    answer: &str,
+    [before, after]: [ProbeResult; 2],
+    story: &str,
+) -> FailoverVerdict {
     let mut world = World::new();
     if answer.contains("srtp") {
         super::moves::set(&mut world, "bob", "media_encryption=required");
@@ -230,9 +258,17 @@ fn moved(answer: &str, [before, after]: [ProbeResult; 2], story: &str) -> Failov
     let iad1 = PopId::new("iad1").unwrap();
     world.probes.insert(fra1(), (Some(before), QualityReport::default()));
     world.probes.insert(iad1.clone(), (Some(after), QualityReport::default()));
-    let order = TestOrder { standby: Some(iad1.clone()), ..order(&world, "bob") };
+    let outbound = TestOrder { standby: Some(iad1.clone()), ..order(&world, "bob") };
+    let (order, set_up, role) = match is_inbound {
+        true => (
+            inbound_order(&world),
+            format!("bob calls {OURS} {answer}, bob acks"),
+            CdrRole::Ingress,
+        ),
+        false => (outbound, format!("bob answers {answer}"), CdrRole::Egress),
+    };
     ask(&mut world, "t", &order).unwrap();
-    play(&mut world, &format!("bob answers {answer}, wait 3100ms"));
+    play(&mut world, &format!("{set_up}, wait 3100ms"));
     for line in story.split(", ") {
         match line {
             // The offer of a move has only the agreed cipher.
@@ -255,7 +291,7 @@ fn moved(answer: &str, [before, after]: [ProbeResult; 2], story: &str) -> Failov
         panic!("{}", world.trace)
     };
     let records: Vec<_> = world.cdrs.iter().map(|cdr| (Some(cdr.call_id), cdr.role)).collect();
-    assert_eq!(records, [(report.call_id, CdrRole::Egress)], "{}", world.trace);
+    assert_eq!(records, [(report.call_id, role)], "{}", world.trace);
     assert!(world.trace.contains("bob: BYE") || story.contains("hangs up"), "{}", world.trace);
     assert!(!world.trace.contains("alice: INVITE"), "{}", world.trace);
     play(&mut world, "alice hangs up, wait 50ms, carol oks, wait 60s");
@@ -301,6 +337,49 @@ fn a_failover_test_tells_apart_what_carriers_do() {
         ("pcmu", [NOTHING, NOTHING], "wait 1s", V::NotTested),
         ("pcmu", [ECHO, NOTHING], "dies iad1", V::NotTested),
     ] {
-        assert_eq!(moved(answer, heard, story), verdict, "{story}");
+        for is_inbound in [false, true] {
+            assert_eq!(moved(is_inbound, answer, heard, story), verdict, "{is_inbound}: {story}");
+        }
+        assert_eq!(verdict.result() == "proved", verdict == V::Follows);
     }
+}
+
+#[test]
+fn an_inbound_test_takes_only_the_call_that_it_awaits() {
+    let is_taken = |change: fn(&mut TestOrder), story: &str| {
+        let mut world = World::new();
+        let mut order = inbound_order(&world);
+        change(&mut order);
+        assert!(matches!(ask(&mut world, "t", &order), Ok(TestState::Waiting)));
+        play(&mut world, &format!("{story} calls {OURS} pcmu, wait 50ms"));
+        let is_taken = matches!(ask(&mut world, "t", &order), Ok(TestState::Calling));
+        assert_eq!(world.trace.contains("carol: INVITE"), !is_taken, "{}", world.trace);
+        is_taken
+    };
+    assert!(is_taken(|_| {}, "wait 9s, bob"));
+    assert!(!is_taken(|_| {}, "wait 11s, bob"), "nobody has asked for the result");
+    assert!(!is_taken(|order| order.from = E164::parse("+4930901820").ok(), "bob"));
+    assert!(!is_taken(|order| order.from = None, "bob"));
+    assert!(!is_taken(|order| order.to = E164::parse("+6561234568").unwrap(), "bob"));
+    assert!(!is_taken(|_| {}, "alice"), "another trunk");
+}
+
+#[test]
+fn an_inbound_test_beeps_after_the_ack_and_ends_without_one() {
+    let mut world = World::new();
+    let order = inbound_order(&world);
+    ask(&mut world, "t", &order).unwrap();
+    play(&mut world, &format!("bob calls {OURS}, wait 1s"));
+    assert!(!world.trace.contains("media: probe"), "{}", world.trace);
+    play(&mut world, "bob acks pcma");
+    assert!(world.trace.contains("media: probe"), "{}", world.trace);
+
+    play(&mut world, "wait 60s");
+    ask(&mut world, "u", &order).unwrap();
+    play(&mut world, &format!("bob calls {OURS} pcmu, wait 120s"));
+    let Ok(TestState::Done(report)) = ask(&mut world, "u", &order) else {
+        panic!("{}", world.trace)
+    };
+    assert_eq!(report.local_failure.as_deref(), Some("the carrier sent no ACK"));
+    assert!(world.pops.values().all(|pop| pop.is_idle()), "{}", world.trace);
 }

@@ -28,7 +28,7 @@ pub struct FailoverReport {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FailoverVerdict {
     Follows,
-    /// Audio followed both ways, and the peer did not hang up.
+    /// Audio followed both ways, and the peer's BYE came to neither POP.
     FollowsByeUnchecked,
     /// The call had no audio before the move, or a POP could not do its part.
     NotTested,
@@ -69,8 +69,10 @@ impl FailoverVerdict {
     /// Returns `proved`, `unproved` or `failed`.
     pub const fn result(self) -> &'static str {
         match self {
-            Self::Follows | Self::FollowsByeUnchecked => "proved",
-            Self::NotTested | Self::TooShort | Self::Unverified => "unproved",
+            Self::Follows => "proved",
+            Self::FollowsByeUnchecked | Self::NotTested | Self::TooShort | Self::Unverified => {
+                "unproved"
+            }
             Self::NoResponse
             | Self::Rejected
             | Self::OldMediaTarget

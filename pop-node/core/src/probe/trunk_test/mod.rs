@@ -2,13 +2,14 @@
 //!
 //! The call is an ordinary egress half, so it resolves, authenticates, negotiates and writes its
 //! record as any other. A [`Test`] stands where the ingress half would: it gets that half's messages,
-//! has the media plane play and listen, and hangs up.
+//! has the media plane play and listen, and hangs up. An inbound test has an ingress half instead (`inbound.rs`).
 //!
 //! Guardians are deliberately absent. A test call ends with its POP. A failover test moves it to another
 //! POP (`origin.rs`, `standby.rs`) and judges what the carrier does (`failover.rs`).
 
 mod checks;
 mod failover;
+mod inbound;
 mod origin;
 mod report;
 mod standby;
@@ -30,9 +31,10 @@ use proto::numbering::may_be_emergency;
 use proto::time::{Duration, Instant};
 pub use report::{TestReport, TestVerdict};
 
+use self::inbound::AwaitedCall;
 use self::standby::MovedTest;
 use super::Prober;
-use crate::call::{Call, Input, MediaInput, trunk_codecs};
+use crate::call::{Call, Input, MediaInput, SipInput, trunk_codecs};
 use crate::health::Fault;
 use crate::resources::{
     Begin, CallKey, CallStream, EndCause, Link, Refusal, Resources, StreamEvent,
@@ -61,12 +63,18 @@ pub struct TestOrder {
     pub from: Option<E164>,
     /// The POP to which the call is moved.
     pub standby: Option<PopId>,
+    /// The POP waits for the call from `from` to `to`, instead of placing it.
+    pub is_inbound: bool,
+    /// The control plane's hash of the hosts and settings, which it stores with the result.
+    pub fingerprint: String,
 }
 
 #[derive(Debug, Clone)]
 pub enum TestState {
     /// The view does not have the trunk as it was ordered yet: nothing was done.
     Behind,
+    /// The inbound call has not come yet.
+    Waiting,
     /// The call is under way.
     Calling,
     Done(Box<TestReport>),
@@ -89,6 +97,7 @@ pub enum TestRefusal {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
+    /// The answer is awaited, or the ACK of an inbound call.
     Ringing,
     Talking,
     /// The media plane is about to report the audio before a move.
@@ -100,9 +109,9 @@ enum Stage {
 #[derive(Debug)]
 struct Test {
     id: String,
-    /// The egress half sends its messages here.
+    /// The half sends its messages here.
     key: CallKey,
-    egress: CallKey,
+    half: CallKey,
     leg: LegId,
     began: Instant,
     /// Each stage has a deadline; `None` when the test is done.
@@ -116,6 +125,7 @@ struct Test {
 pub(crate) struct Tests {
     /// The tests of the last few minutes.
     placed: Vec<Test>,
+    awaited: Vec<AwaitedCall>,
     /// Test calls of other POPs that are here now.
     moved: Vec<MovedTest>,
 }
@@ -128,6 +138,7 @@ impl Prober<'_> {
         order: Option<TestOrder>,
         now: Instant,
     ) -> Result<TestState, TestRefusal> {
+        self.tests.awaited.retain(|awaited| now < awaited.until);
         let tests = &mut self.tests.placed;
         tests.retain(|test| test.stage.is_some() || now.since(test.began) < RETENTION);
         let of_trunk = || tests.iter().filter(|t| t.report.order.trunk.trunk_id == trunk.as_str());
@@ -144,21 +155,26 @@ impl Prober<'_> {
         if of_trunk().any(|test| test.stage.is_some()) {
             return Err(TestRefusal::Running);
         }
-        if tests.len() >= TESTS_MAX {
+        let other_awaited = self.tests.awaited.iter().filter(|awaited| awaited.id != id).count();
+        if tests.len() + other_awaited >= TESTS_MAX {
             return Err(TestRefusal::TooMany);
         }
         if self.resources.view.trunk(trunk) != Some(&order.trunk) {
             return Ok(TestState::Behind);
         }
+        if order.is_inbound {
+            self.tests.await_call(id, order, now);
+            return Ok(TestState::Waiting);
+        }
         self.place_test_call(id.to_owned(), order, now);
         Ok(TestState::Calling)
     }
 
-    /// Gives an input to the egress half of a test, and notes what the carrier did: the half itself
+    /// Gives an input to the half of a test, and notes what the carrier did: the half itself
     /// tells no more than a caller may know.
     pub(crate) fn deliver_to_test(&mut self, call: &mut Call, input: Input, now: Instant) {
         let resources = &mut *self.resources;
-        if let Some(test) = self.tests.moved.iter_mut().find(|test| test.egress == call.half.key) {
+        if let Some(test) = self.tests.moved.iter_mut().find(|test| test.half == call.half.key) {
             let has_followed = test.note_input(&input, now);
             call.handle(input, resources, self.hooks, now);
             if has_followed {
@@ -166,14 +182,24 @@ impl Prober<'_> {
             }
             return;
         }
-        let Some(test) = self.tests.running(|test| test.egress == call.half.key) else {
+        let Some(test) = self.tests.running(|test| test.half == call.half.key) else {
             return call.handle(input, resources, self.hooks, now);
         };
         // The OPTIONS that follows silence would raise the peer's CSeq above that of the standby.
         if test.stream.is_some() && matches!(input, Input::Media(MediaInput::Silent)) {
             return;
         }
-        if matches!(test.stage, Some((Stage::Ringing, _))) {
+        let is_ringing = matches!(test.stage, Some((Stage::Ringing, _)));
+        if test.report.order.is_inbound {
+            // The ACK may have the answer to our offer, and there are no beeps without a codec.
+            let is_ack = matches!(input, Input::Sip(SipInput::Ack { .. }));
+            call.handle(input, resources, self.hooks, now);
+            if is_ringing && is_ack {
+                test.begin_talking(resources, now);
+            }
+            return;
+        }
+        if is_ringing {
             test.report.note_input(&input);
         }
         call.handle(input, resources, self.hooks, now);
@@ -207,8 +233,12 @@ impl Prober<'_> {
         for test in &mut self.tests.placed {
             let Some((stage, _)) = test.stage.take_if(|(_, at)| *at <= now) else { continue };
             match stage {
+                Stage::Ringing if test.report.order.is_inbound => {
+                    test.report.local_failure = Some("the carrier sent no ACK".to_owned());
+                    test.hang_up(resources, now);
+                }
                 Stage::Ringing => {
-                    resources.send(&Link::Local(test.egress), Kind::Cancel(CallCancel::default()));
+                    resources.send(&Link::Local(test.half), Kind::Cancel(CallCancel::default()));
                 }
                 Stage::Talking if test.report.failover.is_some() => {
                     resources.media(MediaCommand::MuteProbe { leg: test.leg });
@@ -237,7 +267,7 @@ impl Prober<'_> {
         let begin = Begin { key: egress, back, leg, peer_leg: None, call_id, setup };
         let report = TestReport::new(order, resources.config.id.clone());
         let stage = Some((Stage::Ringing, now + RING));
-        let mut test = Test { id, key, egress, leg, began: now, stage, stream: None, report };
+        let mut test = Test { id, key, half: egress, leg, began: now, stage, stream: None, report };
         if let Some(mut call) = Call::egress(begin, resources, now) {
             call.half.is_test = true;
             test.report.call_id = Some(call_id);
@@ -269,15 +299,22 @@ fn setup(order: &TestOrder) -> CallSetup {
 }
 
 /// Carriers often settle on one codec by a re-INVITE: whatever they want is fine.
-fn accept_update(egress: CallKey, update: MediaUpdate, resources: &mut Resources) {
+fn accept_update(half: CallKey, update: MediaUpdate, resources: &mut Resources) {
     let media = update.media.map(|media| Media { direction: 0, ..media });
-    resources.send(&Link::Local(egress), Kind::UpdateAnswer(MediaUpdateAnswer { media }));
+    resources.send(&Link::Local(half), Kind::UpdateAnswer(MediaUpdateAnswer { media }));
 }
 
 impl Test {
+    fn begin_talking(&mut self, resources: &mut Resources, now: Instant) {
+        self.report.answered_after = Some(now.since(self.began));
+        let talk = if self.report.failover.is_some() { TALK_BEFORE_MOVE } else { TALK };
+        self.stage = Some((Stage::Talking, now + talk));
+        resources.media(MediaCommand::Probe { leg: self.leg });
+    }
+
     fn hang_up(&mut self, resources: &mut Resources, now: Instant) {
         self.close_stream(resources);
-        resources.send(&Link::Local(self.egress), Kind::Bye(CallBye::default()));
+        resources.send(&Link::Local(self.half), Kind::Bye(CallBye::default()));
         self.stage = Some((Stage::Closing, now + REPORT_TIMEOUT));
     }
 }
@@ -312,12 +349,7 @@ impl Tests {
         }
         let Some(test) = self.running(|test| test.key == key) else { return };
         match kind {
-            Kind::Answer(_) => {
-                test.report.answered_after = Some(now.since(test.began));
-                let talk = if test.report.failover.is_some() { TALK_BEFORE_MOVE } else { TALK };
-                test.stage = Some((Stage::Talking, now + talk));
-                resources.media(MediaCommand::Probe { leg: test.leg });
-            }
+            Kind::Answer(_) => test.begin_talking(resources, now),
             Kind::Reject(reject) => {
                 if test.report.call_id.is_none() || reject.reason == EndCause::Overload.name() {
                     test.report.local_failure = Some(reject.reason);
@@ -332,7 +364,7 @@ impl Tests {
                 test.report.local_failure = (bye.status != 0).then_some(bye.reason);
                 test.stage = Some((Stage::Closing, now + REPORT_TIMEOUT));
             }
-            Kind::Update(update) => accept_update(test.egress, update, resources),
+            Kind::Update(update) => accept_update(test.half, update, resources),
             _ => {}
         }
     }

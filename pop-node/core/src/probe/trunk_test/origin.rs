@@ -26,7 +26,7 @@ impl Test {
         let failover =
             failover.filter(|failover| has_audio && resources.reaches(&failover.standby));
         if let Some(failover) = failover
-            && let Some(mut call) = calls.take(self.egress)
+            && let Some(mut call) = calls.take(self.half)
         {
             failover.moved_at = now;
             failover.is_encrypted = call.half.leg.media.is_encrypted();
@@ -70,7 +70,7 @@ impl Test {
         if self.report.quality.is_some() {
             self.stage = None;
         } else if result.as_ref().is_some_and(|result| result.is_over) {
-            resources.send(&Link::Local(self.egress), Kind::Moved(CallMoved {}));
+            resources.send(&Link::Local(self.half), Kind::Moved(CallMoved {}));
             self.stage = Some((Stage::Closing, now + REPORT_TIMEOUT));
         } else {
             self.hang_up(resources, now);

@@ -29,7 +29,7 @@ pub(super) struct MovedTest {
     pub(super) stream: CallStream,
     /// The half sends its messages here.
     pub(super) key: CallKey,
-    pub(super) egress: CallKey,
+    pub(super) half: CallKey,
     leg: LegId,
     pub(super) deadline: Instant,
     followed: Option<Instant>,
@@ -54,7 +54,7 @@ impl Prober<'_> {
         self.tests.moved.push(MovedTest {
             stream,
             key,
-            egress: call.half.key,
+            half: call.half.key,
             leg: call.half.leg.id,
             deadline: now + RESPONSE_TIMEOUT,
             followed: None,
@@ -109,7 +109,7 @@ impl MovedTest {
                     self.result.failure = bye.reason;
                 }
             }
-            Kind::Update(update) => accept_update(self.egress, update, resources),
+            Kind::Update(update) => accept_update(self.half, update, resources),
             _ => {}
         }
     }
@@ -166,7 +166,7 @@ impl MovedTest {
         }
         self.result.is_over = hangs_up;
         let kind = if hangs_up { Kind::Bye(CallBye::default()) } else { Kind::Moved(CallMoved {}) };
-        resources.send(&Link::Local(self.egress), kind);
+        resources.send(&Link::Local(self.half), kind);
     }
 
     fn finish(&mut self, resources: &mut Resources, now: Instant) {

@@ -53,7 +53,7 @@ async fn week(company: &mut Company) -> Result<()> {
     // Thursday
     sre::add_two_regions(company).await?;
     sre::move_to_postgresql(company).await?;
-    sre::prove_the_failover(company)?;
+    sre::test_the_outbound_failover(company)?;
     sre::turn_on_backups(company)?;
     agent::begin_another_call(company).await?;
     supervisor::begin_a_chat(company).await?;

@@ -12,6 +12,7 @@ use crate::up::{NUMBER, expect, link_in};
 
 /// The carrier's echo test.
 const ECHO: &str = "+493023125050";
+const ECHO_THAT_HANGS_UP: &str = "+493023125059";
 const CDRS: &str = "/var/lib/voxmesh/pop/data/cdr.jsonl";
 const BACKUPS: &str = "s3://backups/voxmesh";
 
@@ -59,9 +60,12 @@ pub(super) async fn move_to_postgresql(company: &Company) -> Result<()> {
     until(|| cloud.refused(1, "meshctl doctor | grep desk_one_host")).await.map(drop)
 }
 
-pub(super) fn prove_the_failover(Company { cloud, .. }: &Company) -> Result<()> {
-    let test = format!("meshctl trunks test carrier --failover --to {ECHO}");
-    expect(&cloud.on(1, &test)?, &[" proved"])
+pub(super) fn test_the_outbound_failover(Company { cloud, .. }: &Company) -> Result<()> {
+    let test = format!("meshctl trunks test carrier --failover --to {ECHO_THAT_HANGS_UP}");
+    for missing in ["outbound to iad1, sin1;", "outbound to sin1;", "inbound to iad1, sin1."] {
+        expect(&cloud.on(1, &test)?, &[" proved: audio", &format!("Still to pass: {missing}")])?;
+    }
+    Ok(())
 }
 
 pub(super) fn turn_on_backups(Company { cloud, s3, .. }: &Company) -> Result<()> {
