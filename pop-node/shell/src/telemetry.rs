@@ -79,7 +79,7 @@ table! {
     UPTIME = Gauge "pop_uptime_seconds" Seconds "Time since the process started";
     CRASHED = Gauge "pop_crash_timestamp_seconds" Seconds "Unix time of the last start that followed a crash or kill; 0 if none";
     FAILURES = Gauge "pop_recent_failures" Count
-        "Failed calls or attempts of an app, recording store or outbox that is still failing {activity, subject, cause}";
+        "Failed calls or attempts of an app, recording store or outbox that is still failing, and failed emergency calls {activity, subject, cause}";
     CERTIFICATE_LEFT = Gauge "pop_certificate_left_seconds" Seconds
         "Time until this POP's certificate expires";
     SIP_CERTIFICATE_LEFT = Gauge "pop_sip_certificate_left_seconds" Seconds

@@ -12,7 +12,7 @@ use crate::dialplan::{DialPlan, DialledNumber};
 use crate::health::{TrunkHealth, TrunkState};
 use crate::random::splitmix;
 use crate::resources::{CalledParty, Demand, Refusal, Resources};
-use crate::route::{Candidate, LeftOut, Plan, Query, Router, Rule};
+use crate::route::{Candidate, Exemption, LeftOut, Origin, Plan, Query, Router, Rule};
 use crate::view::View;
 
 /// A hypothetical call, to be routed but not placed.
@@ -132,7 +132,10 @@ pub(crate) fn explain_route(
         CalledParty::Number(to) => {
             let is_emergency = is_emergency(&<_>::default(), to);
             let demand = Demand { is_emergency, ..Demand::default() };
-            find_shortage(resources, question.trunk.as_ref(), demand)
+            let source = question.trunk.as_ref().and_then(|id| view.trunk(id));
+            let origin = Origin { source, from: answer.from.as_ref(), ..Origin::default() };
+            let is_limited = Exemption::of(view, to, origin) != Exemption::Full;
+            find_shortage(resources, question.trunk.as_ref().filter(|_| is_limited), demand)
         }
         _ => None,
     };

@@ -15,7 +15,7 @@ use proto::time::Instant;
 use super::{Call, Half, Input, State, TakeoverHooks, Turn};
 use crate::caps::{Denial, Ticket};
 use crate::resources::{CallKey, EndCause, Refusal, Resources};
-use crate::route::{Origin, is_own_emergency};
+use crate::route::{Exemption, Origin};
 use crate::view::View;
 
 /// Returns whose call it is by our own view. A call to a desk phone or browser is no tenant's expense, whereas
@@ -49,15 +49,22 @@ fn read_by_number(setup: &CallSetup, view: &View) -> CallCharge {
 
 /// Returns whether it is an emergency call, which is neither counted nor refused.
 pub(crate) fn is_exempt(setup: &CallSetup, view: &View) -> bool {
-    let Some(to) = view.parse_called(&setup.to).filter(E164::is_emergency) else { return false };
+    exemption(setup, view).applies()
+}
+
+pub(super) fn exemption(setup: &CallSetup, view: &View) -> Exemption {
+    let is_sos = setup.caller.as_ref().is_some_and(|caller| !caller.service.is_empty());
+    let to = view.parse_called(&setup.to).filter(|to| is_sos || to.is_emergency());
+    let Some(to) = to else { return Exemption::None };
     let trunk = |id: &str| view.trunk(&TrunkId::new(id).ok()?);
     let from = E164::parse(setup.caller.as_ref().map_or(&setup.from, |caller| &caller.number)).ok();
     let origin = Origin {
         source: trunk(&setup.source_trunk),
         from: from.as_ref(),
         callee: trunk(&setup.trunk_id),
+        is_sos,
     };
-    is_own_emergency(view, &to, origin)
+    Exemption::of(view, &to, origin)
 }
 
 /// Counts the call of the half `key`, or returns the status and the reason of its refusal.

@@ -113,6 +113,7 @@ pub enum PopCommand {
 /// An event for the operator's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Notice {
+    EmergencyCallFailed(super::records::FailedEmergencyCall),
     /// A cap was reached, a closed destination was called, or calling has changed suddenly.
     Fraud(crate::caps::Alarm),
     /// A source has failed to log in too often.
@@ -133,9 +134,15 @@ pub enum Notice {
     /// An address of a trunk went down, or is back.
     Health(crate::health::Change),
     /// A trunk is registered at its carrier: for the first time, again, or at another registrar.
-    Registered { trunk: proto::id::TrunkId, registrar: SocketAddr },
+    Registered {
+        trunk: proto::id::TrunkId,
+        registrar: SocketAddr,
+    },
     /// A trunk could not register, and the reason is new.
-    NotRegistered { trunk: proto::id::TrunkId, why: String },
+    NotRegistered {
+        trunk: proto::id::TrunkId,
+        why: String,
+    },
     /// A trunk fell below a route's floor of quality.
     BelowFloor(crate::route::Demotion),
     /// A drain begins, because an operator wants it or the process stops.
@@ -159,7 +166,10 @@ pub enum Notice {
         quorum: bool,
     },
     /// Halves of a lost POP are ours to take.
-    TakingOver { from: PopId, halves: usize },
+    TakingOver {
+        from: PopId,
+        halves: usize,
+    },
     /// None of them is under way any more.
     TookOver {
         from: PopId,

@@ -278,6 +278,9 @@ impl Resources {
             self.counters.cdrs += 1;
             cdr.measure_trunk(self);
             self.log_outcome(&cdr);
+            if let Some(call) = records::FailedEmergencyCall::find(&cdr, &self.view) {
+                self.notice(Notice::EmergencyCallFailed(call));
+            }
             let is_provisional = cdr.is_billed_talk() && self.records.held.remove(&cdr.call_id);
             let command = if is_provisional { PopCommand::ProvisionalCdr } else { PopCommand::Cdr };
             self.commands.push_back(command(Box::new(cdr)));

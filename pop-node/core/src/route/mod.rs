@@ -30,7 +30,7 @@ mod transit;
 
 pub use apps::Target;
 pub(crate) use apps::{NODES_MAX, rank_nodes};
-pub(crate) use emergency::{Origin, is_own_emergency};
+pub(crate) use emergency::{Exemption, Origin};
 pub use floor::{Demotion, Shortfall};
 pub(crate) use homes::homes_of;
 pub(crate) use permission::{is_routed, may_leave};
@@ -93,7 +93,10 @@ fn longest_prefix<'a>(view: &'a View, to: &E164) -> Option<&'a Route> {
         Some(Service::Emergency | Service::TollFree) => E164::parse(to.as_str()).is_ok(),
     };
     let least = if takes_any_route { 0 } else { digits.len() };
-    (least..=digits.len()).rev().find_map(|length| view.route_by_prefix(digits.get(..length)?))
+    let mut routes = (least..=digits.len())
+        .rev()
+        .filter_map(|length| view.route_by_prefix(digits.get(..length)?));
+    routes.find(|route| route.prefix == digits || !proto::emergency::is_emergency_route(route))
 }
 
 /// Why a trunk that a rule names is not tried.

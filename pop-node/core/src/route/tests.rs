@@ -67,6 +67,21 @@ fn mesh() -> View {
 }
 
 #[test]
+fn an_emergency_route_takes_no_number_that_begins_with_its_prefix() {
+    let candidates = vec![way("a", 0, 1)];
+    let ambulance = Route {
+        route_id: "emergency-3315".into(),
+        prefix: "3315".into(),
+        candidates,
+        policy: None,
+    };
+    let mesh = view(vec![route("33", vec![way("b", 0, 1)]), Kind::Route(ambulance)]);
+    let prefix_for = |to| longest_prefix(&mesh, &E164::parse_called(to).unwrap()).unwrap();
+    assert_eq!(prefix_for("+3315").prefix, "3315");
+    assert_eq!(prefix_for("+33153001200").prefix, "33");
+}
+
+#[test]
 fn the_longest_prefix_wins_and_dead_ways_are_left_out() {
     let mesh = mesh();
     assert_eq!(find(&mesh, "+14155552671", "fra1", 0), ["b@sin1"]);

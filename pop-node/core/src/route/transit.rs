@@ -4,17 +4,17 @@ use proto::control::{MayCall, Trunk};
 use proto::e164::E164;
 use proto::profile::{self, phone};
 
-use super::{Origin, Rule, Target, is_own_emergency};
+use super::{Exemption, Origin, Rule, Target};
 use crate::view::View;
 
 /// Returns whether a call of `source` may reach only phones and apps. An active number goes wherever its
 /// owner sends it, and no setting blocks an emergency call in the caller's country.
 pub(super) fn is_limited(view: &View, source: &Trunk, to: &E164) -> bool {
     // A trunk without a country has the benefit of the doubt.
-    let origin = Origin { source: Some(source), from: Some(to), callee: None };
+    let origin = Origin { source: Some(source), from: Some(to), ..Origin::default() };
     profile::may_call(source) == MayCall::Own
         && view.number(to.as_str()).is_none()
-        && !is_own_emergency(view, to, origin)
+        && !Exemption::of(view, to, origin).applies()
 }
 
 pub(crate) fn is_inside(view: &View, target: &Target) -> bool {

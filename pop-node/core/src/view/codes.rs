@@ -72,6 +72,10 @@ impl View {
         if has(true) { Some(code.into_emergency()) } else { has(false).then_some(code) }
     }
 
+    pub(crate) fn is_declared_emergency(&self, code: &E164) -> bool {
+        self.codes.codes.contains_key(&(code.as_str().to_owned(), true))
+    }
+
     /// Returns whether dialled digits may be one of the operator's emergency numbers. Errs towards yes.
     pub(crate) fn may_be_declared_emergency(&self, dialled: &str) -> bool {
         let starts = DIGITS.filter_map(|length| dialled.len().checked_sub(length));

@@ -1,4 +1,4 @@
-//! What is failing in this process: apps, speech, uploads and event delivery.
+//! What is failing in this process: apps, speech, uploads, event delivery and emergency calls.
 //!
 //! Like metrics, outcomes are reported from wherever the work is done. An entry is removed when its
 //! activity works again, and is not reported once its last failure is older than the requested period.
@@ -64,7 +64,10 @@ fn lock() -> MutexGuard<'static, Failures> {
 
 /// Whether the node repeats the same work until it succeeds, so that one success ends the fault.
 const fn is_retried(activity: Activity) -> bool {
-    !matches!(activity, Activity::App | Activity::Speech | Activity::Callback)
+    !matches!(
+        activity,
+        Activity::App | Activity::Speech | Activity::Callback | Activity::EmergencyCall
+    )
 }
 
 #[derive(Default)]

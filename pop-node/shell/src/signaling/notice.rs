@@ -3,6 +3,9 @@
 use pop_core::health::Change;
 use pop_core::pop::Notice;
 use pop_core::route::Demotion;
+use proto::id::TrunkId;
+
+use crate::facts::failures::{Activity, Attempt, note_failure};
 
 pub(super) fn log(notice: Notice) {
     match notice {
@@ -38,6 +41,21 @@ pub(super) fn log(notice: Notice) {
         }
         Notice::Fraud(pop_core::caps::Alarm { kind, subject, about, stops_calls }) => {
             tracing::warn!(kind = %kind.name(), %subject, %about, stops_calls, "fraud alarm");
+        }
+        Notice::EmergencyCallFailed(failed) => {
+            let name =
+                |trunk: &Option<TrunkId>| trunk.as_ref().map_or("none", TrunkId::as_str).to_owned();
+            let cause = failed.cause.name();
+            let call = failed.call.to_string();
+            let detail = format!(
+                "SIP {}, from trunk {}, to trunk {}",
+                failed.status,
+                name(&failed.trunk_in),
+                name(&failed.trunk_out)
+            );
+            tracing::error!(number = %failed.number, cause, %call, "an emergency call failed: {detail}");
+            let attempt = Attempt { cause, detail: &detail, call: Some(&call) };
+            note_failure(Activity::EmergencyCall, &failed.number, attempt);
         }
         Notice::Drained => tracing::info!("drained: no call is left"),
         Notice::DrainEnded => tracing::info!("the drain has ended: calls are no longer moved away"),

@@ -168,6 +168,8 @@ pub enum Activity {
     Delivery,
     Backlog,
     Queueing,
+    /// The subject is the number as it is dialled.
+    EmergencyCall,
     /// An activity of a newer version.
     #[default]
     #[serde(other)]

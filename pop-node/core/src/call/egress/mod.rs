@@ -219,7 +219,7 @@ fn check(
         Link::Local(_) => true,
     };
     let charge = super::cap_check::read(&setup, &resources.view);
-    let is_exempt = super::cap_check::is_exempt(&setup, &resources.view);
+    let exemption = super::cap_check::exemption(&setup, &resources.view);
     // Permissions and charges go by the real caller, and the signature by the one that is shown.
     let own_numbers = &mut resources.caller_checks.own_numbers;
     let replaced = own::replace_foreign(&mut setup, &resources.view, own_numbers, now);
@@ -247,7 +247,7 @@ fn check(
     if !is_allowed {
         return Err((Status::SERVICE_UNAVAILABLE, Refusal::NotAllowed));
     }
-    if resources.is_full(&wanted.trunk) {
+    if resources.is_full(&wanted.trunk) && exemption != crate::route::Exemption::Full {
         return Err((Status::SERVICE_UNAVAILABLE, Refusal::TrunkFull));
     }
     if phone::is_phone(&trunk) && phones::first_host(&wanted, resources).is_none() {
@@ -257,7 +257,7 @@ fn check(
         return Err((Status::NOT_ACCEPTABLE_HERE, Refusal::BadOffer));
     }
     // This comes last, because it counts the call.
-    if !is_exempt && wanted.caller.service.is_empty() {
+    if !exemption.applies() {
         super::cap_check::admit(key, &charge, &wanted.trunk, resources, now)?;
         wanted.charge = Some(charge);
     } else if let Some(from) = &wanted.from {

@@ -16,8 +16,8 @@ use proto::time::Instant;
 
 use super::Hunt;
 use super::verification::Verification;
+use crate::call::is_exempt;
 use crate::call::{State, Turn};
-use crate::caller::emergency::is_emergency;
 use crate::resources::{CallerLookup, EndCause, PopCommand, Resources};
 use crate::route::{Candidate, NODES_MAX, Target, is_inside, rank_nodes};
 use crate::screening::{Evidence, Verdict, judge};
@@ -112,7 +112,7 @@ impl PendingChecks {
         let view = &turn.resources.view;
         let to = &turn.half.record.to;
         let trunk = view.trunk(&turn.half.leg.trunk)?;
-        if is_phone(trunk) || is_emergency(caller, to) {
+        if is_phone(trunk) || is_exempt(&hunt.setup, view) {
             return None;
         }
         let first = hunt.candidates.front();

@@ -3,6 +3,7 @@
 mod billed;
 mod cdr;
 mod details;
+mod emergency;
 mod past;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +12,7 @@ pub(crate) use cdr::Record;
 pub use cdr::{CalledParty, Cdr, CdrRole, EndCause};
 pub use details::Details;
 pub(crate) use details::sip_side;
+pub(crate) use emergency::FailedEmergencyCall;
 pub use past::{CallTimeline, LegTimeline};
 use pop_media::media::QualityReport;
 use proto::id::{CallId, LegId, TrunkId};
