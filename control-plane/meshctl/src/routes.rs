@@ -1,5 +1,6 @@
 //! `meshctl routes`
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -43,6 +44,19 @@ async fn fetch_page(
     };
     let answer = mesh.call(request, ask).await?;
     Ok((answer.routes.into_iter().map(RouteDoc::from).collect(), answer.next_page_token))
+}
+
+pub(crate) async fn fetch_prefixes(read: Read, mesh: &Mesh) -> Result<BTreeSet<String>> {
+    let mut prefixes = BTreeSet::new();
+    let mut token = String::new();
+    loop {
+        let (routes, next) = fetch_page(PAGE, token, read, mesh).await?;
+        prefixes.extend(routes.into_iter().map(|route| route.prefix));
+        if next.is_empty() {
+            return Ok(prefixes);
+        }
+        token = next;
+    }
 }
 
 async fn list(pages: Pages, read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {

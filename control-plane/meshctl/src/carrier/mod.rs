@@ -3,6 +3,7 @@
 //! It adds to what exists, and changes only the trunk settings that its flags name, so it can be repeated.
 
 mod addresses;
+mod emergency;
 mod outbound;
 mod trunk;
 
@@ -26,17 +27,20 @@ use crate::table::Printer;
   meshctl connect --number +493023125001
 
 The carrier may call only your numbers. Agents may call only the allowed countries, without their premium
-numbers. A second carrier becomes the backup for outbound calls. The exit code is 1 if the test fails.")]
+numbers. A second carrier becomes the backup for outbound calls. Every agent
+may call the emergency numbers of their country. The exit code is 1 if the test fails.")]
 pub(crate) struct Connect {
     #[command(flatten)]
     trunk: trunk::Flags,
     /// Numbers that the carrier has assigned to you; their calls reach the menu
-    #[arg(long, value_delimiter = ',', value_name = "NUMBER,…", required_unless_present_any = ["host", "id", "countries"])]
+    #[arg(long, value_delimiter = ',', value_name = "NUMBER,…", required_unless_present_any = ["host", "id", "countries", "emergency", "no_emergency"])]
     number: Vec<String>,
     /// Countries that agents may call besides those of the new numbers, such as AT,CH
     #[arg(long, value_delimiter = ',', value_name = "COUNTRY,…", value_parser = crate::up::country)]
     countries: Vec<String>,
-    /// Daily limit on outbound talk time; calls end when it is used up [default: 3000]
+    #[command(flatten)]
+    emergency: emergency::Flags,
+    /// Daily limit on outbound talk time; new calls are then refused, and those in progress end at twice the limit [default: 3000]
     #[arg(long, value_name = "N")]
     minutes_per_day: Option<u32>,
     /// Test the trunk by calling this number, such as your own phone [default: a fictitious number]
@@ -84,6 +88,13 @@ pub(crate) async fn run(args: Connect, mesh: &Mesh, printer: &Printer) -> Result
     if let Some(number) = numbers.first() {
         outbound::set_caller_id(&centre, &browsers, number, &script).await?;
     }
+    let context = emergency::Context {
+        centre: &centre,
+        browsers: &browsers,
+        trunk: trunk.as_deref(),
+        numbers: &numbers,
+    };
+    let emergency = args.emergency.store(context, &script).await?;
     // Last, so that a repeated run still finds these numbers new, and completes the steps above.
     for (number, is_imported) in &new_numbers {
         allocate(number, *is_imported, &centre, &script).await?;
@@ -100,7 +111,7 @@ pub(crate) async fn run(args: Connect, mesh: &Mesh, printer: &Printer) -> Result
         None => None,
     };
     let addresses = addresses::list(&pops, trunk.as_deref(), &script).await?;
-    let outcome = Outcome { centre, trunk, numbers, countries, addresses, test };
+    let outcome = Outcome { centre, trunk, numbers, countries, emergency, addresses, test };
     outcome.print(printer)
 }
 
@@ -191,6 +202,7 @@ struct Outcome {
     trunk: Option<String>,
     numbers: Vec<E164>,
     countries: Vec<String>,
+    emergency: emergency::Outcome,
     addresses: addresses::Addresses,
     test: Option<trunk::Test>,
 }
@@ -206,11 +218,11 @@ impl Outcome {
         if !countries.is_empty() {
             lines.push(format!(
                 "Added to the countries that agents may call: {}. Each user also needs the country \
-                 codes, under Settings, Users. Emergency numbers need a route of their own: see \
-                 docs/guides/outbound-calls.md.",
+                 codes, under Settings, Users.",
                 countries.join(", ")
             ));
         }
+        lines.push(self.emergency.describe());
         if trunk.is_some() {
             lines.push(format!(
                 "Ask the carrier to send calls to these addresses, and to accept calls and audio from them:\n  {}",
@@ -220,7 +232,7 @@ impl Outcome {
         lines.extend(test.as_ref().map(|test| test.text.clone()));
         let document = json!({
             "tenant": centre.tenant, "menu": centre.menu, "trunk": trunk, "numbers": numbers,
-            "countries": countries, "sip_addresses": addresses.all,
+            "countries": countries, "emergency": self.emergency, "sip_addresses": addresses.all,
             "test": test.as_ref().map_or(&Value::Null, |test| &test.document),
         });
         printer.done(&document, &lines.join("\n\n"))?;

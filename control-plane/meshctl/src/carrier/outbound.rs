@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::Centre;
 use crate::docs::{self, CandidateDoc, RouteDoc};
+use crate::refusal::Refusal;
 use crate::script::{self, Script};
 
 /// About ten agents who call out all day.
@@ -35,16 +36,25 @@ pub(super) async fn limit(
 ) -> Result<()> {
     let tenant = &centre.tenant;
     let cap = format!("{tenant}-minutes");
-    let is_first = destinations(centre, script).await?.is_empty()
-        && script.find(&format!("caps get {cap}")).await?.is_none();
-    if let Some(minutes) = minutes.or(is_first.then_some(MINUTES_PER_DAY)) {
-        script
-            .write(&format!("caps put {cap} --tenant {tenant} --minutes-per-day {minutes}"), &[])
-            .await?;
-        script.printer.hint(&format!(
-            "outbound calls are limited to {minutes} minutes a day (--minutes-per-day)"
-        ));
-    }
+    let stored = script.find(&format!("caps get {cap}")).await?;
+    let is_first = stored.is_none() && destinations(centre, script).await?.is_empty();
+    let Some(minutes) = minutes.or(is_first.then_some(MINUTES_PER_DAY)) else { return Ok(()) };
+    let has_grace =
+        stored.is_none_or(|cap| cap.get("grace_minutes").and_then(Value::as_u64) > Some(0));
+    // At least 1, so that the cap is still one with grace minutes after a limit of 0.
+    let grace = if has_grace { minutes.max(1) } else { 0 };
+    let put = format!("caps put {cap} --tenant {tenant} --minutes-per-day {minutes}");
+    let is_too_new = |error: &anyhow::Error| {
+        error.downcast_ref().is_some_and(|it: &Refusal| it.has_reason("FEATURE_LEVEL"))
+    };
+    let grace = match script.write(&format!("{put} --grace-minutes {grace}"), &[]).await {
+        Err(error) if is_too_new(&error) => script.write(&put, &[]).await.map(|_| 0)?,
+        written => written.map(|_| grace)?,
+    };
+    script.printer.hint(&format!(
+        "outbound calls are limited to {minutes} minutes a day (--minutes-per-day); calls in progress end at {}",
+        minutes.saturating_add(grace)
+    ));
     Ok(())
 }
 
@@ -122,15 +132,8 @@ pub(super) async fn route(
         }
     }
     for mut route in routes.into_iter().filter(is_ours) {
-        let candidates = &mut route.candidates;
-        if let Some(trunk) = trunk.filter(|trunk| candidates.iter().all(|one| one.trunk != *trunk))
-        {
-            let priority = candidates.iter().map(|one| one.priority.saturating_add(1)).max();
-            candidates.push(CandidateDoc {
-                trunk: trunk.into(),
-                priority: priority.unwrap_or(0),
-                weight: 1,
-            });
+        if let Some(trunk) = trunk {
+            add_backup(&mut route, trunk);
         }
         let RouteDoc { id, prefix, candidates, .. } = &route;
         if candidates.is_empty() {
@@ -138,11 +141,29 @@ pub(super) async fn route(
                 "warning: no route leads to +{prefix}\n  fix: add --id with a carrier's trunk"
             ));
         } else if !stored.iter().any(|old| old.id == *id && old.candidates == *candidates) {
-            let to = docs::describe(candidates).replace(' ', ",");
-            script.write(&format!("routes put {id} --prefix {prefix} --to {to}"), &[]).await?;
+            put_route(&route, script).await?;
         }
     }
     Ok(())
+}
+
+/// Makes a trunk the last choice of a route that lacks it.
+pub(super) fn add_backup(route: &mut RouteDoc, trunk: &str) {
+    let candidates = &mut route.candidates;
+    if candidates.iter().all(|one| one.trunk != trunk) {
+        let priority = candidates.iter().map(|one| one.priority.saturating_add(1)).max();
+        candidates.push(CandidateDoc {
+            trunk: trunk.into(),
+            priority: priority.unwrap_or(0),
+            weight: 1,
+        });
+    }
+}
+
+pub(super) async fn put_route(route: &RouteDoc, script: &Script<'_>) -> Result<()> {
+    let RouteDoc { id, prefix, candidates, .. } = route;
+    let to = docs::describe(candidates).replace(' ', ",");
+    script.write(&format!("routes put {id} --prefix {prefix} --to {to}"), &[]).await.map(drop)
 }
 
 /// Gives agents' direct calls a caller ID and a country, unless they have them. Outbound tickets choose among

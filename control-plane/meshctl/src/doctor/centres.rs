@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use prost::Message as _;
 use proto::centre::COLLECTION;
 use proto::control::objects_client::ObjectsClient;
-use proto::control::{Centre, FactsQuestion, ListObjectsRequest, Warning};
+use proto::control::{Centre, EmergencyCoverage, FactsQuestion, ListObjectsRequest, Warning};
 use serde::{Serialize, Serializer};
 
 use super::gather::FACTS_TIMEOUT;
@@ -28,6 +28,9 @@ pub(crate) struct CentreFacts {
     pub(super) has_foreign_app: bool,
     /// They are to be recorded, but that app has no domain.
     pub(super) lacks_domain: bool,
+    /// `None` until the mesh has a carrier.
+    #[serde(skip)]
+    pub(super) emergency: Option<EmergencyCoverage>,
 }
 
 fn tenant_of<S: Serializer>(centre: &Centre, serializer: S) -> Result<S::Ok, S::Error> {
@@ -51,10 +54,32 @@ pub(super) async fn fetch(mesh: &Mesh) -> Result<Option<Vec<CentreFacts>>> {
         let decoded = page.objects.iter().filter_map(|object| Centre::decode(&*object.body).ok());
         centres.extend(join_all(decoded.map(|centre| with_grant(centre, mesh))).await);
         if page.next_page_token.is_empty() {
-            return Ok(Some(centres));
+            return match add_emergency(&mut centres, mesh).await {
+                Err(why) if !why.is::<Refusal>() => Err(why),
+                _ => Ok(Some(centres)),
+            };
         }
         request.page_token = page.next_page_token;
     }
+}
+
+async fn add_emergency(centres: &mut [CentreFacts], mesh: &Mesh) -> Result<()> {
+    if centres.is_empty() {
+        return Ok(());
+    }
+    let trunks = crate::trunks::failover::list_locally(mesh).await?.trunks;
+    if trunks.iter().all(|trunk| trunk.host.is_empty()) {
+        return Ok(());
+    }
+    let prefixes = crate::routes::fetch_prefixes(LOCAL, mesh).await?;
+    for one in centres {
+        let trunk = trunks.iter().find(|trunk| {
+            trunk.trunk_id == one.centre.trunk && proto::profile::phone::is_browser(trunk)
+        });
+        one.emergency = trunk
+            .map(|trunk| proto::emergency::coverage(trunk, |prefix| prefixes.contains(prefix)));
+    }
+    Ok(())
 }
 
 /// Assumes the grants if the tenant cannot be read.
@@ -70,6 +95,7 @@ async fn with_grant(centre: Centre, mesh: &Mesh) -> CentreFacts {
         lacks_domain: centre.record_outbound && app.is_some_and(|app| app.domain_id.is_empty()),
         lacks_grant: grants.as_ref().is_some_and(|it| !it.trunk_ids.contains(&centre.trunk)),
         lacks_destinations: grants.is_some_and(|it| it.destinations.is_empty()),
+        emergency: None,
         centre,
     }
 }

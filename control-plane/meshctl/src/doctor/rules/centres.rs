@@ -26,7 +26,8 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
             .into_iter()
             .flatten()
             .chain(no_outbound(one, &facts.menu_references))
-            .chain(no_recording(one));
+            .chain(no_recording(one))
+            .chain(super::emergency::setup(one));
         let own = own.chain(routers(centre, nodes));
         found.extend(own.map(|finding| finding.of_centre(&centre.tenant)));
     }

@@ -4,6 +4,7 @@ mod callers;
 mod calls;
 pub(super) mod centres;
 mod desk;
+mod emergency;
 mod mesh;
 mod phones;
 mod pop;

@@ -159,6 +159,7 @@ fn failing(failure: &Failure, facts: &Facts) -> Option<Finding> {
                 disk space.";
             Finding::new("events_dropped", &sentence, &outbox_fix(subject, fix))
         }
+        Activity::EmergencyCall => super::emergency::failed_call(failure).because(calls),
         Activity::Prompt | Activity::Upload | Activity::Delivery | Activity::Unknown => {
             return None;
         }
