@@ -1,5 +1,6 @@
-# /etc/patroni/config.yml for the first of three database hosts, db1 at 10.9.0.1, with Debian 12's packages.
+# /etc/patroni/config.yml for the first of three database hosts, db1 at 10.9.0.1, with Debian's packages.
 # On the others, change `name` and the four addresses beside `listen` and `connect_address`.
+# Replace VERSION with PostgreSQL's major version, which `ls /usr/lib/postgresql` shows.
 # Choose the two passwords, the same on all hosts, and let only the user postgres read this file.
 # Nothing here is encrypted: use a private network or a VPN. See docs/guides/patroni.md.
 scope: desk
@@ -36,7 +37,7 @@ bootstrap:
 postgresql:
   listen: 10.9.0.1:5432
   connect_address: 10.9.0.1:5432
-  bin_dir: /usr/lib/postgresql/15/bin
+  bin_dir: /usr/lib/postgresql/VERSION/bin
   data_dir: /var/lib/postgresql/desk
   pgpass: /var/lib/postgresql/desk.pgpass
   use_unix_socket: true

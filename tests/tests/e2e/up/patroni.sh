@@ -8,10 +8,11 @@ install -d -o postgres "$dir" "$dir/data" "$dir/run"
 mkdir -p /run/postgresql
 mount --bind "$dir/data" /var/lib/postgresql
 mount --bind "$dir/run" /run/postgresql
+version=$(basename /usr/lib/postgresql/*)
 for file in etcd config.yml; do
   sed -E -e "/CLUSTER=|hosts:/! { s/db1/db$n/; s/10\.9\.0\.1:/10.9.0.$n:/ }" \
     -e 's,10\.9\.0\.0/,198.51.100.0/,; s/10\.9\.0\./198.51.100.3/g; s,/var/lib/etcd,/var/lib/postgresql/etcd,' \
-    "$example/$file" >"$dir/$file"
+    -e "s,/VERSION/,/$version/," "$example/$file" >"$dir/$file"
 done
 set -a
 # shellcheck source=/dev/null
