@@ -15,7 +15,7 @@ use chaos::peers::browser::{Browser, BrowserOptions, Engine};
 use chaos::peers::{check_installed, eventually};
 use tempfile::TempDir;
 
-use crate::container::{Container, SSH};
+use crate::container::{Container, Debian, SSH};
 
 /// The flags with which `meshctl up` orders from this CA.
 pub const ACME: &str =
@@ -55,7 +55,8 @@ nft 'table ip cloud {
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=pebble \
   -addext subjectAltName=DNS:ca.example.net -addext basicConstraints=CA:FALSE -keyout pebble.key -out pebble.pem
 echo '{"pebble": {"listenAddress": "198.51.100.1:14000", "managementListenAddress": "127.0.0.1:15000",
-  "certificate": "pebble.pem", "privateKey": "pebble.key", "httpPort": 80, "tlsPort": 443}}' > pebble.json
+  "certificate": "pebble.pem", "privateKey": "pebble.key", "httpPort": 80, "tlsPort": 443,
+  "certificateValidityPeriod": LIFETIME}}' > pebble.json
 chmod 755 . ssh"#;
 
 /// The internet and its servers, which are gone when it is dropped.
@@ -63,19 +64,25 @@ chmod 755 . ssh"#;
 pub struct Cloud {
     pub pebble: Process,
     servers: BTreeMap<u8, Container>,
+    debian: Debian,
     dir: TempDir,
 }
 
 impl Cloud {
     pub async fn new() -> Result<Self> {
+        Self::with(Debian::default(), Duration::from_hours(90 * 24)).await
+    }
+
+    /// Chooses the servers' system, and the lifetime of certificates.
+    pub async fn with(debian: Debian, lifetime: Duration) -> Result<Self> {
         check_installed("pebble", "pebble")?;
         let dir = tempfile::tempdir()?;
         std::fs::write(dir.path().join("ssh"), SSH)?;
         let command = "PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 pebble -config pebble.json";
-        shell(dir.path(), NETWORK)?;
+        shell(dir.path(), &NETWORK.replace("LIFETIME", &lifetime.as_secs().to_string()))?;
         let pebble =
             start_in(dir.path(), "pebble", "env", command.split(' ').map(Into::into).collect())?;
-        let cloud = Self { pebble, servers: BTreeMap::new(), dir };
+        let cloud = Self { pebble, servers: BTreeMap::new(), debian, dir };
         let fetch = "curl -fsk https://127.0.0.1:15000/intermediates/0 > issuer.pem
             curl -fsk https://127.0.0.1:15000/roots/0 > root.pem";
         eventually("pebble answers", Duration::from_secs(30), async || Ok(cloud.run(fetch).ok()))
@@ -119,13 +126,14 @@ impl Cloud {
     pub fn boot(&mut self, server: u8) -> Result<()> {
         let address = format!("10.0.{server}.5");
         self.run(&format!("rm -f {address}.pid; ip address replace 10.0.{server}.1/24 dev lan"))?;
-        self.servers.insert(server, Container::boot(&address, self.dir())?);
+        self.servers.insert(server, Container::boot(&address, self.dir(), self.debian)?);
         self.translate(&address, &format!("203.0.113.{server}"))?;
         self.on(
             server,
             &format!(
                 "ip route add default via 10.0.{server}.1
                  ln -sf /srv/hosts /etc/hosts; sed -i 's/^hosts:.*/hosts: files/' /etc/nsswitch.conf
+                 rm -f /etc/resolv.conf
                  apt-get install -y ./deb/*.deb"
             ),
         )

@@ -37,6 +37,22 @@ first=$(cat "$(dirname "$0")/${1#root@}.pid"); shift
 exec nsenter --all --target $first env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin sh -ec "$*"
 "#;
 
+/// The root file systems that `tests/run debian` makes.
+#[derive(Debug, Clone, Copy)]
+pub enum Debian {
+    Bookworm,
+    /// With systemd-resolved, as in its cloud images.
+    Trixie,
+}
+
+impl Default for Debian {
+    /// `VOXMESH_DEBIAN=13` moves every test to Debian 13.
+    fn default() -> Self {
+        let is_newer = std::env::var("VOXMESH_DEBIAN").is_ok_and(|version| version == "13");
+        if is_newer { Self::Trixie } else { Self::Bookworm }
+    }
+}
+
 /// One machine; it is gone when dropped.
 #[derive(Debug)]
 pub struct Container {
@@ -46,8 +62,11 @@ pub struct Container {
 
 impl Container {
     /// Boots a machine at `address`, on which `shared` is `/srv`.
-    pub fn boot(address: &str, shared: &Path) -> Result<Self> {
-        let debian = chaos::lab::bin_dir()?.join("../tools/debian");
+    pub fn boot(address: &str, shared: &Path, debian: Debian) -> Result<Self> {
+        let debian = chaos::lab::bin_dir()?.join(match debian {
+            Debian::Bookworm => "../tools/debian",
+            Debian::Trixie => "../tools/debian-13",
+        });
         ensure!(debian.exists(), "there is no root file system yet. Type: tests/run debian");
         let dir = tempfile::tempdir()?;
         let log = shared.join(format!("{address}.log"));

@@ -3,6 +3,7 @@
 pub mod asterisk;
 pub mod bfd;
 pub mod config;
+pub mod dnsmasq;
 pub mod kamailio;
 pub mod linphone;
 pub mod quality;

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use chaos::endpoint::{Agent, Config, Dial};
 use pop_media::codec::Codec;
 use tempfile::TempDir;
-use tests::container::{Container, SSH};
+use tests::container::{Container, Debian, SSH};
 use tests::peers::eventually;
 
 use crate::machine::{TIMEOUT, run_apart, sh};
@@ -32,7 +32,8 @@ impl Site {
         sh("mount -t tmpfs run /run
             ip link add lan address 02:00:00:00:00:01 up type bridge
             for n in 10 20; do ip address add 192.0.2.$n/24 dev lan; done")?;
-        let hosts = (1..=hosts).map(|n| Container::boot(&format!("192.0.2.{n}"), dir.path()));
+        let hosts = (1..=hosts)
+            .map(|n| Container::boot(&format!("192.0.2.{n}"), dir.path(), Debian::default()));
         let site = Self { _hosts: hosts.collect::<Result<_>>()?, dir };
         site.run("chmod 755 . ssh; make -C $SOURCE deb CARGO_TARGET_DIR=$PWD")?;
         Ok(site)

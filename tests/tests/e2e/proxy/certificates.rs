@@ -11,10 +11,11 @@ const ACME: &str = "[acme]\ndirectory = 'https://localhost:14000/dir'\nca = '/et
     email = 'you@example.com'\naccount_key = '/var/lib/voxmesh-proxy/account.key'";
 pub(super) const SERIAL: &str =
     "openssl s_client -connect 127.0.0.1:443 </dev/null 2>&1 | openssl x509 -serial -noout";
+const SIP_COPY: &str = "/var/lib/voxmesh-sip/certificate.pem";
 const ISSUED: &str = r#"proxy_certificate_orders_total{result="issued"}"#;
 
 /// Returns the root of the certificates that it issues. Every order needs a new challenge.
-pub(super) fn start_pebble(site: &mut Site, lifetime_seconds: u32) -> Result<String> {
+pub(crate) fn start_pebble(site: &mut Site, lifetime_seconds: u32) -> Result<String> {
     check_installed("pebble", "pebble")?;
     let pem = "/etc/voxmesh/pebble.pem";
     site.write_certificate(pem, &["localhost"])?;
@@ -55,7 +56,9 @@ fn a_certificate_renews_under_an_open_socket_while_another_host_gets_the_challen
             .write("/run/second.toml", &format!("{second}{}", ACME.replace("14000", "14001")))?;
         site.start("second", &["meshctl", "proxy", "/run/second.toml"])?;
         site.until("curl -s 127.0.0.2")?;
-        site.start_proxy(&example_with(ACME).replace("[::]", "127.0.0.1"))?;
+        site.host.run("install -d -o voxmesh-proxy -g voxmesh -m 2750 /var/lib/voxmesh-sip")?;
+        let acme = format!("{ACME}\nsip_certificate = '{SIP_COPY}'");
+        site.start_proxy(&example_with(&acme).replace("[::]", "127.0.0.1"))?;
         site.until_status(NAME, r#".state == "valid""#)?;
         let client = Client::https(NAME, &root);
         let mut socket = client.websocket("/centre/v1")?;
@@ -65,6 +68,9 @@ fn a_certificate_renews_under_an_open_socket_while_another_host_gets_the_challen
         site.until_metric(&format!("{ISSUED} 2"))?;
         assert_eq!(exchange(&mut socket, "still there")?, "still there");
         assert_ne!(site.host.run(SERIAL)?, first);
+        let read =
+            "setpriv --reuid=voxmesh --regid=voxmesh --init-groups openssl x509 -serial -noout";
+        site.until(&format!("test $({read} -in {SIP_COPY}) = $({SERIAL})"))?;
         client.websocket("/centre/v1")?;
 
         site.services.retain(|service| !service.log().ends_with("pebble.log"));

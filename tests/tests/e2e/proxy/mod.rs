@@ -11,7 +11,9 @@ use std::net::TcpListener;
 
 use anyhow::Result;
 
-use self::site::{CONFIG, CONSOLE, Client, NAME, Site, example_with, exchange, on_site};
+pub(crate) use self::certificates::start_pebble;
+pub(crate) use self::site::Site;
+use self::site::{CONFIG, CONSOLE, Client, NAME, example_with, exchange, on_site};
 
 const WEB_PEM: &str = "/etc/voxmesh/web.pem";
 const OWN_CERTIFICATE: &str = "[tls]\ncert = 'web.pem'\nkey = 'web.pem'";
@@ -62,6 +64,35 @@ fn each_request_reaches_its_upstream_and_no_other() -> Result<()> {
         assert!(Client::http(80).request("GET /", "a.example", "")?.starts_with("HTTP/1.1 421"));
         site.until_metric(r#"proxy_drops_total{reason="unknown_host"} 3"#)?;
         site.until_metric(r#"proxy_drops_total{reason="upstream_down"} 1"#)
+    })
+}
+
+#[test]
+fn both_address_families_are_served_and_ipv4_alone_where_ipv6_is_off() -> Result<()> {
+    on_site(|site| {
+        start_with_own_certificate(site)?;
+        upstream::start(&["desk"])?;
+        let is_seen_as = |address: &str| {
+            let own = address.trim_matches(['[', ']']);
+            format!(
+                "curl -fsSk --resolve {NAME}:443:{address} https://{NAME} | grep -F 'x-forwarded-for: {own}'"
+            )
+        };
+        let ipv4 = is_seen_as("127.0.0.1");
+        site.host.run(&format!("{ipv4}; {}", is_seen_as("[::1]")))?;
+
+        site.host.run("sysctl -w net.ipv6.conf.all.disable_ipv6=1")?;
+        site.start_proxy(&example_with(OWN_CERTIFICATE))?;
+        site.host.run(&ipv4)?;
+
+        // A kernel that was booted with ipv6.disable=1 refuses the socket itself.
+        site.proxy = None;
+        let refuse = "--inject=socket:error=EAFNOSUPPORT:when=1";
+        site.start(
+            "proxy",
+            &["strace", "-D", "--trace=socket", refuse, "meshctl", "proxy", CONFIG],
+        )?;
+        site.until(&format!("{ipv4}; ss -ltn | grep 0.0.0.0:443"))
     })
 }
 

@@ -25,10 +25,10 @@ pub(super) const CONSOLE: &str = "console.voice.example.com";
 pub(super) const CONFIG: &str = "/etc/voxmesh/proxy.toml";
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) struct Site {
+pub(crate) struct Site {
     pub(super) services: Vec<Process>,
     pub(super) proxy: Option<Process>,
-    pub(super) host: Host,
+    pub(crate) host: Host,
 }
 
 /// Runs a scenario on a thread whose sockets are those of a new host.
@@ -39,7 +39,7 @@ pub(super) fn on_site(scenario: fn(&mut Site) -> Result<()>) -> Result<()> {
         let pid = host.entrance().swap_remove(1);
         let network = std::fs::File::open(format!("/proc/{pid}/ns/net"))?;
         move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))?;
-        let mut site = Site { services: Vec::new(), proxy: None, host };
+        let mut site = Site::on(host);
         site.resolve(&[(NAME, "127.0.0.1")])?;
         scenario(&mut site)
     };
@@ -58,13 +58,17 @@ pub(super) fn plain_example() -> String {
 }
 
 impl Site {
+    pub(crate) const fn on(host: Host) -> Self {
+        Self { services: Vec::new(), proxy: None, host }
+    }
+
     /// These become the only names that resolve.
     pub(super) fn resolve(&self, names: &[(&str, &str)]) -> Result<()> {
         let lines: String = names.iter().map(|(name, ip)| format!("{ip} {name}\n")).collect();
         self.host.write("/run/hosts", &format!("127.0.0.1 localhost\n{lines}"))?;
         self.host.run(
             "cp /run/hosts /etc/hosts.new; mv /etc/hosts.new /etc/hosts
-             echo 'hosts: files' > /etc/nsswitch.conf",
+             echo 'hosts: files' > /etc/nsswitch.conf; rm -f /etc/resolv.conf",
         )?;
         Ok(())
     }

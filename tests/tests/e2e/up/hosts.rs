@@ -12,6 +12,7 @@ use chaos::peers::{check_installed, eventually};
 use tests::cloud::{ACME, CARRIER, Cloud};
 use tests::console::{self, shows};
 use tests::host::Host;
+use tests::peers::dnsmasq;
 
 use super::{NUMBER, expect, link_in, log_in, start_carrier};
 use crate::desk::page::click;
@@ -293,15 +294,14 @@ fn long_desk_on_patroni_survives_the_first_host_and_the_primary() {
     });
 }
 
-/// Installs Voxmesh with a certificate that all hosts trust.
-fn prepare(host: &Host, pem: &str) -> Result<()> {
-    host.write("/run/web.pem", pem)?;
+/// Installs Voxmesh, and a `systemctl` that runs its units.
+pub(super) fn install(host: &Host, name_server: &str) -> Result<()> {
     host.write("/run/systemctl", &std::fs::read_to_string(beside("systemctl.sh"))?)?;
     host.run(&format!(
         r"make install; install -D /run/systemctl /usr/local/sbin/systemctl
           mkdir -p /run/systemd/system; echo {} > /run/systemd/test
-          printf '10.9.0.1 {NAME}\n10.9.0.2 iad1.{NAME}\n' > /run/hosts; mount --bind /run/hosts /etc/hosts
-          mount --bind /dev/null /etc/resolv.conf",
+          echo 127.0.0.1 localhost > /run/hosts; mount --bind /run/hosts /etc/hosts
+          echo nameserver {name_server} > /run/resolv.conf; mount --bind /run/resolv.conf /etc/resolv.conf",
         std::process::id()
     ))
     .map(drop)
@@ -318,7 +318,12 @@ fn a_second_host_joins_in_a_private_network_and_each_mistake_names_its_fix() {
             "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=own -keyout - \
              -addext subjectAltName=DNS:{NAME},DNS:*.{NAME} -addext basicConstraints=CA:FALSE 2> /dev/null"
         ))?;
-            [&first, &second].into_iter().try_for_each(|host| prepare(host, &pem))?;
+            for host in [&first, &second] {
+                install(host, "10.9.0.1")?;
+                host.write("/run/web.pem", &pem)?;
+            }
+            let records = [&*format!("{NAME},10.9.0.1"), &format!("iad1.{NAME},10.9.0.2")];
+            let _dns = dnsmasq::start(&first, "10.9.0.1", &records).await?;
             let add = format!("meshctl hosts add iad1 --region us --name iad1.{NAME}");
             expect(&first.refused(&add)?, &["that `meshctl up` has set up"])?;
             first.run(&format!(
@@ -341,6 +346,10 @@ fn a_second_host_joins_in_a_private_network_and_each_mistake_names_its_fix() {
             for host in [&first, &second] {
                 host.run("openssl x509 -in /run/web.pem >> /etc/ssl/certs/ca-certificates.crt")?;
             }
+            first.run(&format!("echo 127.0.0.1 localhost {NAME} > /run/hosts"))?;
+            expect(&first.refused(&add)?, &["is not allowed", "/etc/hosts"])?;
+            first
+                .run(&format!("printf '127.0.0.1 localhost\\n127.0.1.1 {NAME}\\n' > /run/hosts"))?;
             let send = |flags: &str| {
                 second.write(
                     "/run/file",
@@ -356,10 +365,13 @@ fn a_second_host_joins_in_a_private_network_and_each_mistake_names_its_fix() {
             send("")?;
             expect(&second.refused("meshctl join /run/old")?, &["for new tokens"])?;
             second.refused("test -e /var/lib/voxmesh-signer/ca.key")?;
-            expect(
-                &second.run("meshctl join /run/file")?,
-                &["runs: signer, control, pop, proxy."],
-            )?;
+            let printed = second.run("meshctl join /run/file")?;
+            expect(&printed, &["runs: signer, control, pop, proxy.", "private address 10.9.0.2"])?;
+            ensure!(!printed.contains("cannot reach desk"), "{printed}");
+            assert_eq!(second.run(super::tls::READERS)?, "voxmesh\n");
+            first.run(&format!(
+                "openssl s_client -connect iad1.{NAME}:5061 -verify_return_error < /dev/null"
+            ))?;
             let processes = second.run("cat /run/systemd/*.pid")?;
             send("")?;
             second.run("meshctl join /run/file")?;
@@ -370,7 +382,7 @@ fn a_second_host_joins_in_a_private_network_and_each_mistake_names_its_fix() {
             )?;
             let lookup = format!("https://{NAME}/mesh/lookup");
             expect(&second.run("meshctl menus get main-line")?, &["Hello", &lookup])?;
-            expect(&second.run("meshctl apps get main-line")?, &["10.9.0.1"])?;
+            expect(&second.run("meshctl apps get main-line")?, &["10.9.0.1", "127.0.1.1"])?;
             expect(&second.run("meshctl centres get main")?, &[r#"["home", "us"]"#])?;
             let trunks = second.run("meshctl trunks list | awk '/iad1/ { print $1 }'")?;
             assert_eq!(trunks, "carrier\nmain-web\n");
@@ -388,7 +400,7 @@ fn a_second_host_joins_in_a_private_network_and_each_mistake_names_its_fix() {
 fn long_two_hosts_with_two_members_each_make_one_site() {
     run_apart("up::hosts::long_two_hosts_with_two_members_each_make_one_site", async {
         let (mut cloud, printed) = first_host("--members 2 --site fra").await?;
-        expect(&printed, &["20000-33999", "5102", "4602"])?;
+        expect(&printed, &["20000-33999", "5102", "5202", "4602"])?;
         cloud.on(1, &format!("meshctl connect --host {CARRIER} --number {NUMBER} --no-test"))?;
         boot(&mut cloud, 4)?;
         for server in [1, 4] {

@@ -1,10 +1,12 @@
 //! `meshctl up` and `meshctl connect`.
 
+mod addresses;
 mod backups;
 mod directory;
 mod hosts;
 mod image;
 mod server;
+mod tls;
 pub(crate) mod upgrades;
 mod week;
 

@@ -183,9 +183,12 @@ fn each_failure_names_its_fix_and_the_next_run_continues() {
         );
         cloud.run(&issue)?;
         let changed = changed_by(&cloud, "meshctl up --cert own.pem --key own.key")?;
-        assert_eq!(changed, "voxmesh-proxy host.state host.toml proxy.toml web.pem");
+        assert_eq!(
+            changed,
+            "voxmesh-proxy host.state host.toml proxy.toml web.pem certificate.pem"
+        );
         cloud.run(&format!("{fetch}; {issue}"))?;
-        assert_eq!(changed_by(&cloud, "cd /; meshctl up")?, "web.pem");
+        assert_eq!(changed_by(&cloud, "cd /; meshctl up")?, "web.pem certificate.pem");
         cloud.run(&fetch)?;
 
         cloud.on(1, "meshctl up --behind-proxy 198.51.100.0/24")?;
