@@ -474,3 +474,55 @@ fn a_snapshot_is_the_same_whether_or_not_its_description_is_parsed() {
         );
     }
 }
+
+/// Returns the payload types and the attributes of the audio section, in no particular order.
+fn audio_lines(description: &[u8]) -> std::collections::BTreeSet<String> {
+    let audio = SessionDescription::parse(description).unwrap().media.remove(0);
+    audio.attributes.iter().map(|line| format!("{line:?}")).chain(audio.formats).collect()
+}
+
+/// Returns the session as a standby continues it.
+fn moved(old: &LocalSession) -> LocalSession {
+    let mut new = session();
+    new.resume(old.carry().unwrap());
+    new
+}
+
+#[test]
+fn an_offer_that_repeats_our_answer_keeps_its_formats_here_and_at_a_standby() {
+    for body in [
+        "107 96\na=rtpmap:107 opus/48000/2\na=rtpmap:96 telephone-event/8000\na=rtcp-mux",
+        "107 96 97 63\na=rtpmap:107 opus/48000/2\na=rtpmap:96 telephone-event/8000\n\
+         a=rtpmap:97 telephone-event/48000\na=rtpmap:63 red/48000/2",
+        "9 98 99 100\na=rtpmap:98 telephone-event/16000\na=rtpmap:99 CN/8000\n\
+         a=rtpmap:100 red/8000\na=rtcp-xr:voip-metrics",
+    ] {
+        let theirs = offer(&format!("m=audio 4000 RTP/AVP {body}\n"));
+        let remote = RemoteMedia::from_offer(&theirs, false).unwrap();
+        let codecs = vec![remote.codecs[0].codec];
+        let what = Description { codecs, comfort_noise: true, ..all(Direction::SendRecv) };
+        let mut session = session();
+        let answer = audio_lines(&session.answer(&theirs, &remote, &what));
+        assert_eq!(audio_lines(&moved(&session).offer(&what)), answer);
+
+        let wide =
+            audio_lines(&session.offer(&Description { codecs: Codec::ALL.into(), ..what.clone() }));
+        assert!(wide.is_superset(&answer), "{wide:?}");
+        session.offer(&Description { codecs: vec![Codec::T38], ..what.clone() });
+        assert_eq!(audio_lines(&session.offer(&what)), answer, "neither offer was accepted");
+    }
+}
+
+#[test]
+fn an_offer_stays_the_same_if_the_answer_has_other_numbers_and_keys_at_8_khz() {
+    let what = Description { codecs: vec![Codec::Opus], ..all(Direction::SendRecv) };
+    let mut session = session();
+    let first = session.offer(&what);
+    assert!(String::from_utf8_lossy(&first).contains("101 telephone-event/8000"));
+    let answer = offer(
+        "m=audio 4000 RTP/AVP 107 110\na=rtpmap:107 opus/48000/2\na=rtpmap:110 telephone-event/8000\n",
+    );
+    session.accept(&RemoteMedia::from_answer(&answer, 0).unwrap()).unwrap();
+    assert_eq!(moved(&session).offer(&what), first);
+    assert_eq!(session.offer(&what), first);
+}

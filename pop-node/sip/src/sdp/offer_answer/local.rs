@@ -9,6 +9,7 @@ use pop_media::codec::{COMFORT_NOISE, Codec, EncoderConfig, Relayed};
 use pop_media::media::{Direction, TelephoneEvent};
 use pop_media::srtp::{Crypto, Profile};
 
+use super::agreed::Agreed;
 use super::{
     NegotiationError, RemoteMedia, RemoteTransport, Security, WebRtc, WebRtcSnapshot, attribute,
     fax, webrtc,
@@ -67,6 +68,8 @@ pub struct LocalSession {
     origin: String,
     /// The last description is kept as it was sent, because parsed it takes four times the room.
     sent: Option<Bytes>,
+    /// Our last description of audio that was an answer, or that the peer accepted.
+    in_force: Option<Bytes>,
 }
 
 /// With this a session goes on at another POP. Only a browser's keys are in it: for others, the next offer
@@ -105,6 +108,7 @@ impl LocalSession {
             webrtc: None,
             origin: address.to_string(),
             sent: None,
+            in_force: None,
         }
     }
 
@@ -196,6 +200,7 @@ impl LocalSession {
         self.section = section;
         self.security.resume(encrypted);
         self.sent = Some(sent.serialize());
+        self.in_force.clone_from(&self.sent);
     }
 
     /// Media is received there from now on. A session that has sent no description yet begins there, too.
@@ -209,6 +214,11 @@ impl LocalSession {
 
     fn sent(&self) -> Option<SessionDescription> {
         SessionDescription::parse(self.sent.as_ref()?).ok()
+    }
+
+    fn agreed(&self) -> Option<Agreed> {
+        let in_force = SessionDescription::parse(self.in_force.as_ref()?).ok()?;
+        in_force.media.get(self.section).map(Agreed::of)
     }
 
     pub const fn section(&self) -> usize {
@@ -232,23 +242,24 @@ impl LocalSession {
         let protocol =
             sections.get(self.section).filter(|m| !fax::is_fax(m)).map_or(first, |m| &m.protocol);
         let mut protocol = protocol.to_owned();
-        let mut clocks: BTreeSet<_> = what.codecs.iter().map(|codec| codec.clock_rate()).collect();
+        let agreed = self.agreed().unwrap_or_default();
         let lines = match &mut self.webrtc {
             Some(webrtc) => {
                 webrtc.offer();
-                // Firefox has telephone events only at this rate.
-                clocks.insert(8_000);
                 Vec::new()
             }
             None => self.security.offer(&mut protocol),
         };
-        let mut audio = self.audio(protocol, what, clocks, self.webrtc.is_some());
+        let clocks = agreed.event_clocks(&what.codecs);
+        let mut audio =
+            self.audio(protocol, what, clocks, self.webrtc.is_some() || agreed.rtcp_mux);
         self.add_transport(&mut audio, "actpass");
         audio.attributes.extend(lines.iter().map(crypto));
         if what.comfort_noise && what.codecs.iter().any(|codec| codec.takes_comfort_noise()) {
-            add_format(&mut audio, COMFORT_NOISE, "CN/8000");
+            add_format(&mut audio, agreed.comfort_noise.unwrap_or(COMFORT_NOISE), "CN/8000");
         }
-        self.offered_redundant = self.add_redundant(&mut audio, what);
+        self.offered_redundant = self.add_redundant(&mut audio, what, &agreed);
+        audio.attributes.extend(agreed.rtcp_xr.then(voip_metrics));
         self.note_offered();
         match sections.get_mut(self.section) {
             Some(section) => *section = audio,
@@ -315,16 +326,16 @@ impl LocalSession {
             let clocks = event.map(|event| event.clock_rate).into_iter().collect();
             *section = self.audio(section.protocol.clone(), what, clocks, remote.rtcp_mux);
             add_agreed(section, remote, what);
-            if remote.rtcp_xr {
-                section.attributes.push(Attribute::with("rtcp-xr", "voip-metrics".to_owned()));
-            }
+            section.attributes.extend(remote.rtcp_xr.then(voip_metrics));
             match self.webrtc.as_mut().zip(remote.transport.as_ref()) {
                 Some((webrtc, theirs)) => webrtc.answer(theirs),
                 None => section.attributes.extend(self.security.answer(remote).iter().map(crypto)),
             }
             self.add_transport(section, "passive");
         }
-        self.send(sections)
+        let answer = self.send(sections);
+        self.in_force = Some(answer.clone());
+        answer
     }
 
     /// This many other POPs sent descriptions for this session meanwhile, each a few at most: our next one
@@ -347,11 +358,15 @@ impl LocalSession {
             Some(webrtc) => webrtc.accept(RemoteTransport::usable(remote.transport.as_deref())?),
             None => self.security.accept(remote)?,
         }
-        self.learn(remote);
+        // The answer's numbers hold for what we send. Ours stay, so that a repeated offer is the same (§8.3.2).
+        self.used.extend(&remote.payload_types);
+        if remote.format(Codec::T38).is_none() {
+            self.in_force.clone_from(&self.sent);
+        }
         Ok(())
     }
 
-    /// Takes over the payload types of the peer: they hold for both directions.
+    /// Takes over the payload types of an offer: they hold for both directions.
     fn learn(&mut self, remote: &RemoteMedia) {
         self.used.extend(&remote.payload_types);
         // A number that the peer gives to another format would stand twice in our next offer.
@@ -440,8 +455,20 @@ impl LocalSession {
         }
     }
 
-    /// Adds redundant audio of Opus, if that is to be offered, and returns its payload type.
-    fn add_redundant(&mut self, media: &mut MediaDescription, what: &Description) -> Option<u8> {
+    /// Adds redundant audio, if that was agreed on or is to be offered. Returns the payload type of that of Opus.
+    fn add_redundant(
+        &mut self,
+        media: &mut MediaDescription,
+        what: &Description,
+        agreed: &Agreed,
+    ) -> Option<u8> {
+        if let Some((number, codec)) = agreed.redundant
+            && what.codecs.contains(&codec)
+            && (codec == Codec::Opus || !what.redundant)
+        {
+            add_redundant(media, number, codec, *self.codecs.get(&codec)?);
+            return (codec == Codec::Opus).then_some(number);
+        }
         let carried = what.codecs.contains(&Codec::Opus).then_some(&Codec::Opus);
         let format = *carried.filter(|_| what.redundant).and_then(|c| self.codecs.get(c))?;
         let number = self.redundant.or_else(|| self.free(121))?;
@@ -508,6 +535,10 @@ fn add_redundant(section: &mut MediaDescription, number: u8, codec: Codec, forma
 fn add_format(section: &mut MediaDescription, number: u8, name: &str) {
     section.formats.push(number.to_string());
     section.attributes.push(Attribute::with("rtpmap", format!("{number} {name}")));
+}
+
+fn voip_metrics() -> Attribute {
+    Attribute::with("rtcp-xr", "voip-metrics")
 }
 
 fn crypto(line: &Crypto) -> Attribute {

@@ -5,6 +5,7 @@
 //! offer has at least the sections of the earlier (§8); a payload type keeps its meaning for the
 //! whole session (§8.3.2); the version in `o=` grows exactly when the description changes (§8).
 
+mod agreed;
 mod fax;
 mod local;
 mod remote;
@@ -16,7 +17,7 @@ mod webrtc_tests;
 pub use fax::accepts_fax;
 pub use local::{Description, LocalSession, SessionSnapshot};
 use pop_media::media::Direction;
-pub use remote::{NamedHost, NegotiatedCodec, NegotiationError, RemoteMedia};
+pub use remote::{DEFAULT_PTIME_MS, NamedHost, NegotiatedCodec, NegotiationError, RemoteMedia};
 pub use security::{Policy, Security};
 pub use webrtc::{RemoteTransport, WebRtc, WebRtcSnapshot, parse_fingerprint, write_fingerprint};
 

@@ -10,6 +10,9 @@ use super::fax;
 use super::{RemoteTransport, direction, from_attribute};
 use crate::sdp::description::{Connection, MediaDescription, SessionDescription, value};
 
+/// A packet holds this many milliseconds by default (RFC 3551 §4.2).
+pub const DEFAULT_PTIME_MS: u32 = 20;
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NegotiatedCodec {
     pub codec: Codec,
@@ -61,7 +64,7 @@ pub struct RemoteMedia {
     pub ssrc: Option<u32>,
     /// The direction is as the **peer** sees it (RFC 3264 §5.1).
     pub direction: Direction,
-    /// The peer wants this many milliseconds of audio per packet.
+    /// The peer wants this many milliseconds of audio per packet; never more than `max_ptime_ms`.
     pub ptime_ms: Option<u32>,
     pub max_ptime_ms: Option<u32>,
     /// The section is of the profile SAVP: without keys it is of no use.
@@ -238,6 +241,9 @@ impl RemoteMedia {
             return Err(NegotiationError::NoCommonCodec);
         }
         let silent = rtp.is_none() && named.is_none() && transport.is_none();
+        let max_ptime_ms = milliseconds("maxptime", description, media);
+        let ptime_ms = milliseconds("ptime", description, media);
+        let limit = max_ptime_ms.filter(|max| *max < ptime_ms.unwrap_or(DEFAULT_PTIME_MS));
         Ok(Self {
             section,
             codecs: formats.codecs,
@@ -251,8 +257,8 @@ impl RemoteMedia {
             rtcp_xr: wants_voip_metrics(description, media),
             ssrc: ssrc(media),
             direction: peer_direction(description, media, silent),
-            ptime_ms: milliseconds("ptime", description, media),
-            max_ptime_ms: milliseconds("maxptime", description, media),
+            ptime_ms: limit.or(ptime_ms),
+            max_ptime_ms,
             secure,
             crypto,
             transport,
@@ -351,16 +357,16 @@ fn peer_direction(
 }
 
 #[derive(Default)]
-struct Formats {
-    codecs: Vec<NegotiatedCodec>,
-    telephone_events: Vec<TelephoneEvent>,
-    comfort_noise: Option<u8>,
-    redundant: Vec<RedundantFormat>,
+pub(super) struct Formats {
+    pub(super) codecs: Vec<NegotiatedCodec>,
+    pub(super) telephone_events: Vec<TelephoneEvent>,
+    pub(super) comfort_noise: Option<u8>,
+    pub(super) redundant: Vec<RedundantFormat>,
     payload_types: Vec<u8>,
 }
 
 impl Formats {
-    fn of(media: &MediaDescription) -> Self {
+    pub(super) fn of(media: &MediaDescription) -> Self {
         let mut formats = Self::default();
         if fax::is_fax(media) {
             formats.codecs.push(fax::read(media));
