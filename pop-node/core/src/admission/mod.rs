@@ -281,6 +281,8 @@ fn call(
     let request = &arrival.request;
     let flow = resources.at_home(arrival.flow);
     let media = offer.as_ref().and_then(|offer| offer.remote.rtp);
+    let peer =
+        media.map_or_else(|| resources.media_family(&trunk_id, flow.remote.ip()), |rtp| rtp.ip());
     // Without Call-ID or Contact there can be no dialog (RFC 3261 §12.1.1).
     let opening = LegSetup {
         id,
@@ -289,7 +291,7 @@ fn call(
         call_id: request.headers.call_id().unwrap_or_default(),
         tag: None,
         media: None,
-        peer: media.map_or(flow.remote.ip(), |rtp| rtp.ip()),
+        peer,
     };
     if Dialog::uas(request, &opening.call_id, resources.contact(&flow)).is_err() {
         return refuse(

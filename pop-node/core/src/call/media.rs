@@ -5,14 +5,12 @@
 
 use pop_media::codec::{Codec, EncoderConfig, Relayed};
 use pop_media::media::{Direction, Format};
+pub(crate) use pop_sip::sdp::offer_answer::DEFAULT_PTIME_MS as PTIME_MS;
 use pop_sip::sdp::offer_answer::{Description, NegotiatedCodec, Policy, RemoteMedia};
 use proto::call::call_message::Kind;
 use proto::call::{self, Fmtp, Media, OpusWish};
 use proto::control::{DtmfMode, MediaEncryption, Trunk};
 use proto::id::StreamId;
-
-/// A packet holds this many milliseconds by default (RFC 3551 §4.2).
-pub(crate) const PTIME_MS: u32 = 20;
 
 /// Returns the codecs of a trunk, in its order, or all when it names none.
 pub(crate) fn trunk_codecs(trunk: &Trunk) -> Vec<Codec> {

@@ -213,8 +213,13 @@ impl Call {
         if matches!(self.state, State::Hunting(_) | State::Talking(_)) {
             turn.keep_phone_flow_open();
         }
+        // A caller that still waits for the answer would stop its ringing tone for our silence (RFC 3960 §3.2).
+        if matches!(self.state, State::Inviting(_) | State::Talking(_)) {
+            turn.half.leg.solicit_media(turn.resources);
+        }
         if let State::Talking(session) = &mut self.state {
             turn.watch_hold();
+            session.follow_family(turn);
             session.compare_codecs(half, now);
             resources.caps.note_answer(half.key.0, now);
         }

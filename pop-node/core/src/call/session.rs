@@ -280,11 +280,7 @@ impl Session {
                 State::Talking(self)
             }
             Kind::UpdateReject(reject) => {
-                self.handle_update_reject(
-                    status(reject.status, Status::NOT_ACCEPTABLE_HERE),
-                    turn.resources,
-                    turn.now,
-                );
+                self.handle_update_reject(status(reject.status, Status::NOT_ACCEPTABLE_HERE), turn);
                 State::Talking(self)
             }
             Kind::Info(info) => {

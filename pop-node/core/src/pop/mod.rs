@@ -40,8 +40,7 @@ pub use summary::{CallGuard, CallSummary, CallsPage, CallsQuery, GuardFigures};
 use crate::admission;
 pub use crate::admission::{CandidateReport, RouteAnswer, RouteQuery, predict_route};
 use crate::call::{
-    Call, Calls, Input, Leg, LinkInput, MediaInput, SipInput, handle_pending_bye_response,
-    stray_answer,
+    Call, Calls, Input, LinkInput, MediaInput, SipInput, handle_pending_bye_response, stray_answer,
 };
 pub use crate::call::{Phase, ProgramSummary};
 pub use crate::probe::{
@@ -237,16 +236,22 @@ impl Pop {
             MediaEvent::LegQuality { leg, report, last: false } => {
                 let key = self.resources.index.find(&Handle::Leg(leg));
                 if let Some(call) = key.and_then(|key| self.calls.get_mut(&key)) {
-                    let replicated = |leg: &Leg| (leg.measured.sends_media, leg.media.sequence);
-                    let before = replicated(&call.half.leg);
+                    let before = call.half.leg.media.sequence;
                     call.half.note_report(report, &mut self.resources, now);
                     let key = call.half.key;
                     // Its capsule has changed without an input.
-                    if before != replicated(&call.half.leg)
+                    if before != call.half.leg.media.sequence
                         && let Some(call) = self.calls.take(key)
                     {
                         self.keep(call);
                     }
+                }
+            }
+            MediaEvent::Sending { leg, is_steady } => {
+                let key = self.resources.index.find(&Handle::Leg(leg));
+                if let Some(mut call) = key.and_then(|key| self.calls.take(key)) {
+                    call.half.leg.measured.sends_media = is_steady;
+                    self.keep(call);
                 }
             }
             MediaEvent::Lossy { leg, percent } => {

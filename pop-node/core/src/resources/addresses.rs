@@ -21,6 +21,7 @@ impl Resources {
         sip.usual.clone_from(&config.advertise.sip);
         media.own = config.media_addresses.all().collect();
         media.usual.clone_from(&config.advertise.media);
+        self.crossed_families.retain(|(id, _)| view.trunk(id).is_some());
         for id in trunks {
             let tag = TrunkTag::of(id);
             sip.by_trunk.remove(&tag);
@@ -106,6 +107,26 @@ impl Resources {
     /// Returns the address of a media socket as advertised to the peer of a flow.
     pub(crate) fn advertise_media(&self, local: SocketAddr, flow: &Flow) -> SocketAddr {
         SocketAddr::new(self.advertised_media.address(flow.trunk, local.ip()), local.port())
+    }
+
+    /// Notes the IP version at which a server of a trunk has its media.
+    pub(crate) fn note_media_family(&mut self, trunk: &TrunkId, sip: IpAddr, media: IpAddr) {
+        if sip.is_ipv4() != media.is_ipv4() {
+            self.crossed_families.insert((trunk.clone(), sip.is_ipv4()));
+        } else if !self.crossed_families.is_empty() {
+            self.crossed_families.remove(&(trunk.clone(), sip.is_ipv4()));
+        }
+    }
+
+    /// Returns an address of the IP version at which this server of a trunk is likely to have its media.
+    pub(crate) fn media_family(&self, trunk: &TrunkId, sip: IpAddr) -> IpAddr {
+        let is_crossed = self.crossed_families.contains(&(trunk.clone(), sip.is_ipv4()));
+        self.other_media_address(sip).filter(|_| is_crossed).unwrap_or(sip)
+    }
+
+    /// Returns our media address that is not of the IP version of this one.
+    pub(crate) fn other_media_address(&self, address: IpAddr) -> Option<IpAddr> {
+        self.config.media_addresses.all().find(|own| own.is_ipv4() != address.is_ipv4())
     }
 
     /// Returns our SIP address of a transport and the family of `remote`.

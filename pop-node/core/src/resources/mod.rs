@@ -90,6 +90,8 @@ pub(crate) struct Resources {
     pub(crate) view: View,
     pub(crate) router: Router,
     advertised_media: sip::AdvertisedHosts,
+    /// Trunks whose last SDP was not of the IP version of their SIP, and whether that SIP was IPv4.
+    crossed_families: BTreeSet<(TrunkId, bool)>,
     pub(crate) callers: callers::CallerIndex,
     pub(crate) tls: Handshakes,
     pub(crate) ids: Ids,
@@ -159,6 +161,7 @@ impl Resources {
             endpoint: Endpoint::new(endpoint, now),
             view: View::default(),
             router: Router::default(),
+            crossed_families: BTreeSet::new(),
             advertised_media: sip::AdvertisedHosts::default(),
             callers: callers::CallerIndex::default(),
             tls: Handshakes::default(),

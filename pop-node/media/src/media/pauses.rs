@@ -6,7 +6,7 @@ use proto::id::LegId;
 use proto::time::{Duration, Instant};
 
 use super::monitor::Monitor;
-use super::{Events, Media, Timer};
+use super::{Events, Media, MediaEvent, Timer};
 
 /// A gap of this length may be the start of a pause. Those of Opus DTX are shorter.
 const GAP_MIN: Duration = Duration::from_millis(500);
@@ -20,8 +20,10 @@ impl Monitor {
         self.set_steady(false, leg, events);
     }
 
-    fn set_steady(&mut self, is_steady: bool, _: LegId, _: &mut Events) {
-        self.is_unsteady = !is_steady;
+    fn set_steady(&mut self, is_steady: bool, leg: LegId, events: &mut Events) {
+        if std::mem::replace(&mut self.is_unsteady, !is_steady) == is_steady {
+            events.push(MediaEvent::Sending { leg, is_steady });
+        }
     }
 }
 

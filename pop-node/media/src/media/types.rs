@@ -186,6 +186,8 @@ pub enum MediaEvent {
     BrowserFailed { leg: LegId, fault: BrowserFault },
     /// The first RTP packet of a leg arrived.
     FirstPacket { leg: LegId },
+    /// The peer has paused, or sends steadily again. `FirstPacket` implies that it sends steadily.
+    Sending { leg: LegId, is_steady: bool },
     /// A telephone event for a leg with `keys_by_info` is over.
     Key {
         /// The leg whose peer should receive it.

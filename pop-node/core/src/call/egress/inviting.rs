@@ -33,6 +33,21 @@ pub(crate) struct Inviting {
     pub(super) phones: Option<Box<phones::Phones>>,
 }
 
+/// A second INVITE to a server whose media may not be of the IP version of its SIP.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct OtherFamily {
+    server: SocketAddr,
+    media: IpAddr,
+    cseq: u32,
+}
+
+impl ValidatedSetup {
+    /// Returns the CSeq of the first INVITE to a server.
+    fn first_cseq(&self) -> u32 {
+        self.other_family.map_or(1, |retry| retry.cseq)
+    }
+}
+
 impl Inviting {
     pub(in crate::call) const fn is_urgent(&self) -> bool {
         self.wanted.is_urgent
@@ -50,7 +65,7 @@ impl Inviting {
         mut addresses: VecDeque<SocketAddr>,
         turn: &mut Turn<'_>,
     ) -> State {
-        if changes_family(&addresses, turn) {
+        if changes_family(&wanted, &addresses, turn) {
             return Preparing::again(wanted, host, addresses, turn.resources, turn.now);
         }
         let Some((tx, request)) = attempt(&wanted, &host, &mut addresses, turn) else {
@@ -259,6 +274,11 @@ impl Inviting {
                 return State::Inviting(self);
             }
         }
+        if let Some(retry) = self.other_family(response, turn) {
+            self.wanted.other_family = Some(retry);
+            self.addresses.push_front(retry.server);
+            return self.next_address(Failure::Refused(servers::refusal(response)), turn);
+        }
         if matches!(response.status, Status::NOT_ACCEPTABLE_HERE | Status::NOT_ACCEPTABLE_ANYWHERE)
         {
             turn.note_mismatch(&self.request, response);
@@ -283,6 +303,24 @@ impl Inviting {
         Failure::Refused(refusal).end(turn)
     }
 
+    /// Returns the retry for a refusal that may be about the IP version of our media. Few servers say so by
+    /// a Warning (RFC 3261 §20.43).
+    fn other_family(&self, refusal: &Response, turn: &Turn<'_>) -> Option<OtherFamily> {
+        let leg = &turn.half.leg;
+        let warning = refusal.headers.get_str(&HeaderName::Warning);
+        let may_help = match warning.and_then(|warning| warning.get(..4)) {
+            Some("300 " | "301 ") => true,
+            Some("302 " | "305 ") => false,
+            _ => refusal.status.rejects_offer(),
+        };
+        let is_first = self.wanted.other_family.is_none() && leg.media.agreed.is_none();
+        (may_help && is_first && leg.sip.phone.is_none()).then_some(OtherFamily {
+            server: leg.sip.flow.remote,
+            media: turn.resources.other_media_address(leg.media.advertised_address().ip())?,
+            cseq: self.request.headers.cseq()?.number.checked_add(1)?,
+        })
+    }
+
     /// Returns our INVITE again, for another session interval (RFC 4028 §7.3).
     fn with_timer(&self, timer: TimerRequest, turn: &mut Turn<'_>) -> Option<Request> {
         let CSeq { number, method } = self.request.headers.cseq()?;
@@ -291,12 +329,13 @@ impl Inviting {
         timer.put(&mut again.headers);
         turn.half.leg.sip.reuse_credentials(&mut again, &self.request.headers, turn.resources);
         // A server that raises it again and again would have us forever.
-        (number < INVITES_MAX + u32::from(self.challenges)).then_some(again)
+        (number + 1 < self.wanted.first_cseq() + INVITES_MAX + u32::from(self.challenges))
+            .then_some(again)
     }
 
     fn next_address(mut self: Box<Self>, failure: Failure, turn: &mut Turn<'_>) -> State {
         turn.resources.index.remove(&Handle::Client(self.tx));
-        if changes_family(&self.addresses, turn) {
+        if changes_family(&self.wanted, &self.addresses, turn) {
             return Preparing::again(
                 self.wanted,
                 self.host,
@@ -326,12 +365,21 @@ pub(super) fn send(invite: &Request, turn: &mut Turn<'_>) -> Option<ClientTx> {
     Some(tx)
 }
 
-/// The next address is of the other family than our media: the port there is opened first.
-fn changes_family(addresses: &VecDeque<SocketAddr>, turn: &mut Turn<'_>) -> bool {
+/// The next server has its media at the other family than ours: the port there is opened first.
+fn changes_family(
+    wanted: &ValidatedSetup,
+    addresses: &VecDeque<SocketAddr>,
+    turn: &mut Turn<'_>,
+) -> bool {
     let transport = turn.half.leg.sip.flow.transport;
     let next =
         addresses.iter().find(|remote| turn.resources.local_sip(transport, remote.ip()).is_some());
-    next.is_some_and(|remote| turn.half.leg.match_family(remote.ip(), turn.resources))
+    let Some(server) = next else { return false };
+    let media = match wanted.other_family.filter(|retry| retry.server == *server) {
+        Some(retry) => retry.media,
+        None => turn.resources.media_family(&wanted.trunk, server.ip()),
+    };
+    turn.half.leg.match_family(media, turn.resources)
 }
 
 /// Sends the INVITE to the first address we have a socket for.
@@ -409,7 +457,7 @@ fn invite(wanted: &ValidatedSetup, trunk: &control::Trunk, host: &str, turn: &Tu
     headers.push(HeaderName::From, &from.with_tag(tag.clone()));
     headers.push(HeaderName::To, &NameAddr::new(to));
     headers.push(HeaderName::CallId, call_id.clone());
-    headers.push(HeaderName::CSeq, &CSeq { number: 1, method: Method::Invite });
+    headers.push(HeaderName::CSeq, &CSeq { number: wanted.first_cseq(), method: Method::Invite });
     headers.push(HeaderName::Contact, &contact);
     headers.push(HeaderName::Allow, ALLOW);
     TimerRequest::new(&turn.resources.config.timing).put(headers);

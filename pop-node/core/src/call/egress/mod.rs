@@ -72,6 +72,8 @@ struct ValidatedSetup {
     codecs: Vec<Codec>,
     /// A 3xx has sent the call to other servers, which happens once at most.
     redirected: Option<redirect::Servers>,
+    /// A server has rejected the offer, and gets one of the other IP version. That happens once at most.
+    other_family: Option<inviting::OtherFamily>,
     /// An emergency call has none.
     charge: Option<proto::call::CallCharge>,
     /// What we have signed the call with.
@@ -97,6 +99,7 @@ impl ValidatedSetup {
             trunk: TrunkId::new(&setup.trunk_id).ok()?,
             port: None,
             redirected: None,
+            other_family: None,
             from,
             to: view.parse_called(&setup.to)?,
             address: setup.address,

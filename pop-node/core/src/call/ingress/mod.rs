@@ -439,8 +439,8 @@ impl Hunt {
         }
         turn.respond(self.tx, response);
         self.dialog.confirm();
-        let peer_direction = self.offer.as_ref().map(|offer| offer.remote.direction);
-        let exchange = Exchange::AwaitingAck { tx: self.tx, first: true, offered, peer_direction };
+        let announced = self.offer.take().map(|offer| Box::new(offer.remote));
+        let exchange = Exchange::AwaitingAck { tx: self.tx, first: true, offered, announced };
         let terms = agreed.map(SessionTimerParams::as_server);
         let peer = &self.request.headers;
         let liveness = Liveness::new(terms, TimerRequest::new(&timing), peer, turn);

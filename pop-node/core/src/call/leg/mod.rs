@@ -88,7 +88,6 @@ impl Measurements {
         report.add_to(&mut self.timeline, &mut self.hop);
         if let Some((point, last_packet)) = report.point.zip(report.last_packet) {
             self.silent_since = Some(last_packet).filter(|at| point.end.since(*at) >= SILENCE_MIN);
-            self.sends_media = self.silent_since.is_none() && !report.has_pauses;
         }
         self.quality = Some(report);
     }
@@ -175,6 +174,9 @@ impl Leg {
             away: media.is_some(),
             theirs: Bytes::new(),
             described: None,
+            before_offer: None,
+            should_solicit: false,
+            has_followed_family: false,
             resumed: false,
             far_codecs: Vec::new(),
             lookup: None,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use pop_media::cidr::Block;
 use pop_media::codec::Codec;
-use pop_media::media::{LegParams, MediaCommand};
+use pop_media::media::{Direction, LegParams, MediaCommand};
 use pop_sip::sdp::SessionDescription;
 use pop_sip::sdp::offer_answer::{Description, RemoteMedia, both, reversed};
 
@@ -34,7 +34,7 @@ impl Leg {
         bytes
     }
 
-    /// Returns the same answer as before, for an offer that changes nothing but perhaps the address.
+    /// Answers an offer with the codec and direction in use, without the other half.
     pub(crate) fn answer_again(
         &mut self,
         offer: &SessionDescription,
@@ -42,12 +42,8 @@ impl Leg {
         resources: &mut Resources,
     ) -> Option<Bytes> {
         let agreed = self.media.agreed?;
-        let mut what = self.media.described.clone()?;
+        let mut what = self.media.in_force()?.clone();
         what.codecs = vec![agreed.codec];
-        // For a peer of tones it says whether the other party takes keys, so it stays.
-        if !self.media.treatment.inband_dtmf {
-            what.telephone_event = agreed.telephone_event;
-        }
         what.direction = agreed.direction;
         Some(self.answer(offer, remote, what, resources))
     }
@@ -69,6 +65,13 @@ impl Leg {
                 self.media.bad_answer = Some(reason);
                 None
             }
+        }
+    }
+
+    /// Has the media plane send first, if an offer and answer call for that: the peer may wait for RTP.
+    pub(in crate::call) fn solicit_media(&mut self, resources: &mut Resources) {
+        if std::mem::take(&mut self.media.should_solicit) {
+            resources.media(MediaCommand::SolicitMedia { leg: self.id });
         }
     }
 
@@ -113,6 +116,14 @@ impl Leg {
         };
         self.media.agreed =
             Some(NegotiatedMedia { codec, telephone_event: event.is_some(), direction });
+        // The devices of an account have nothing in common.
+        if let Some(rtp) = remote.rtp.filter(|_| self.sip.phone.is_none()) {
+            resources.note_media_family(&self.trunk, self.sip.flow.remote.ip(), rtp.ip());
+        }
+        self.media.before_offer = None;
+        self.media.should_solicit = direction == Direction::SendRecv
+            && codec != Codec::T38
+            && self.media.webrtc().is_none();
         let is_expected = self.media.browser.as_ref().is_some_and(|told| told.is_expected);
         self.update_browser(is_expected, resources);
         if let Some(streams) = self.media.earlier_streams.take() {

@@ -43,6 +43,12 @@ pub(crate) struct MediaSession {
     pub(super) theirs: Bytes,
     /// The content of our last offer or answer.
     pub(super) described: Option<Description>,
+    /// What held before our last offer, as long as the peer has not accepted that.
+    pub(super) before_offer: Option<Box<Description>>,
+    /// Offer and answer have agreed on two-way audio, and the media plane is yet to ask for it.
+    pub(super) should_solicit: bool,
+    /// The peer was re-INVITEd for the IP version of its answer, which happens only once.
+    pub(in crate::call) has_followed_family: bool,
     /// The last description named another POP or address, and none has named this one yet.
     pub(super) resumed: bool,
     /// The codecs of the other party, by its last offer or answer.
@@ -114,6 +120,7 @@ impl MediaSession {
     pub(in crate::call) fn resume(&mut self, carried: SessionSnapshot, described: Description) {
         self.session.resume(carried);
         self.described = Some(described);
+        self.before_offer = None;
         self.resumed = true;
     }
 
@@ -151,10 +158,15 @@ impl MediaSession {
         }
     }
 
-    /// Returns what of our last description may be offered without asking the other half: whichever of these
+    /// Returns our last answer, or our last offer that the peer has accepted (RFC 3261 §14.1).
+    pub(in crate::call) fn in_force(&self) -> Option<&Description> {
+        self.before_offer.as_deref().or(self.described.as_ref())
+    }
+
+    /// Returns what of our description may be offered without asking the other half: whichever of these
     /// codecs the peer then chooses, the other party can stay with its own.
     pub(in crate::call) fn repeatable(&self) -> Option<Description> {
-        let mut what = self.described.clone()?;
+        let mut what = self.in_force()?.clone();
         if let Some(NegotiatedMedia { codec, .. }) = self.agreed {
             what.codecs.retain(|other| other.reaches(codec));
             if what.codecs.is_empty() {
@@ -184,8 +196,9 @@ impl MediaSession {
     pub(crate) fn offer(&mut self, what: Description) -> Bytes {
         let what = self.treatment.describe(what);
         let bytes = self.session.offer(&what);
+        let before = self.described.replace(what).filter(|_| self.agreed.is_some() || self.resumed);
+        self.before_offer = self.before_offer.take().or(before.map(Box::new));
         self.resumed = false;
-        self.described = Some(what);
         bytes
     }
 

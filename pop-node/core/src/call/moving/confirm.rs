@@ -9,7 +9,7 @@
 //! not depend on the other leg.
 
 use pop_media::codec::Codec;
-use pop_media::media::{Direction, MediaCommand, MediaPeer};
+use pop_media::media::{Direction, MediaPeer};
 use pop_sip::sip::Status;
 use proto::call::MediaLoss;
 use proto::call::call_message::Kind;
@@ -58,7 +58,6 @@ impl Session {
             return;
         }
         self.liveness.media = MediaCheck::Pending(turn.now + MEDIA_TIMEOUT);
-        turn.resources.media(MediaCommand::SolicitMedia { leg: turn.half.leg.id });
         if moving.can_go_back() {
             moving.report(ArrivalKind::Accepted, Status::OK, turn);
         }

@@ -25,17 +25,14 @@ impl Session {
         if codecs.is_empty() || is_fax && turn.half.leg.media.is_encrypted() {
             return reject_update(Status::NOT_ACCEPTABLE_HERE, turn);
         }
-        // Should the peer refuse fax, later offers repeat this description with the codec in use.
-        let keeps_keys =
-            is_fax && turn.half.leg.media.agreed.is_some_and(|agreed| agreed.telephone_event);
-        self.wish = media::direction(&media);
+        let comfort_noise = media.comfort_noise || generates_noise(turn.half);
         let body = turn.half.leg.media.propose(
             &media,
             Description {
                 codecs,
-                telephone_event: media.telephone_event || keeps_keys,
-                comfort_noise: media.comfort_noise,
-                direction: self.wish,
+                telephone_event: media.telephone_event,
+                comfort_noise,
+                direction: media::direction(&media),
                 ptime_ms: media::ptime_ms(&media),
                 opus: media::opus(&media),
                 redundant: false,
@@ -162,6 +159,7 @@ impl Session {
                 return State::Talking(self);
             }
             turn.half.leg.media.note_far(wanted);
+            self.wish = media::direction(wanted);
         }
         let before = turn.half.leg.media.remote.clone();
         let Some(agreed) = turn.half.leg.accept_answer(&response.body, turn.resources) else {

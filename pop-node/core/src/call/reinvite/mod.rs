@@ -3,10 +3,12 @@
 //! A re-INVITE of the near peer becomes a `MediaUpdate` to the other half, which re-INVITEs its own peer; the
 //! result comes back the same way. One exchange runs at a time: whatever meets a running one gets 491 (glare,
 //! §14.1) or, while an INVITE of the same peer is unanswered, 500 with Retry-After (§14.2). An offer that
-//! changes neither codecs nor direction is answered here. An UPDATE with an offer (RFC 3311) is treated
+//! changes nothing for the other party (`change`) is answered here. An UPDATE with an offer (RFC 3311) is treated
 //! alike, but for the ACK. A refresh of the session timer (RFC 4028) is a re-INVITE without an update behind
 //! it.
 
+mod change;
+mod family;
 mod far;
 mod near;
 mod realign;
@@ -40,9 +42,9 @@ pub(crate) enum Exchange {
         tx: ServerTx,
         first: bool,
         offered: bool,
-        /// The other half was told this direction for the first INVITE. The caller may have changed it
+        /// The other half was told of this description for the first INVITE. The caller may have changed it
         /// while it rang.
-        peer_direction: Option<Direction>,
+        announced: Option<Box<RemoteMedia>>,
     },
     /// The offer was sent to the other half; its answer is due.
     AwaitingFar {
@@ -201,6 +203,13 @@ fn reject_update(status: Status, turn: &mut Turn<'_>) {
     turn.send_far(Kind::UpdateReject(reject));
 }
 
+/// Returns whether we take comfort noise whatever the other party does, because we transcode.
+fn generates_noise(half: &Half) -> bool {
+    let media = &half.leg.media;
+    media.agreed.zip(half.far).is_some_and(|(near, far)| near.codec != far.codec)
+        && media.in_force().is_some_and(|what| what.comfort_noise)
+}
+
 /// Returns all we could do on a leg, what is in use first.
 pub(super) fn full_offer(half: &Half, direction: Direction) -> Description {
     let used = half.leg.media.agreed.map(|agreed| agreed.codec);
@@ -209,7 +218,7 @@ pub(super) fn full_offer(half: &Half, direction: Direction) -> Description {
     Description {
         codecs: media::preferred(&first, &half.leg.media.allowed),
         telephone_event: half.far.is_none_or(|far| far.telephone_event),
-        comfort_noise: half.far.is_some_and(|far| far.comfort_noise),
+        comfort_noise: half.far.is_some_and(|far| far.comfort_noise) || generates_noise(half),
         direction,
         ptime_ms: half.far.map_or(media::PTIME_MS, |far| far.ptime_ms),
         opus: half.far.and_then(|far| far.opus).unwrap_or_default(),

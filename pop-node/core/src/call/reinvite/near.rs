@@ -3,6 +3,7 @@
 use pop_sip::sip::Status;
 use pop_sip::sip::answers::ALLOW;
 
+use super::change::{concerns_far, needs_far};
 use super::*;
 
 impl Session {
@@ -71,13 +72,9 @@ impl Session {
         Offer { description, remote }: Offer,
         turn: &mut Turn<'_>,
     ) {
-        let changes = turn
-            .half
-            .leg
-            .media
-            .remote
-            .as_ref()
-            .is_none_or(|old| old.direction != remote.direction || !old.has_codecs_of(&remote));
+        let old = turn.half.leg.media.remote.as_ref();
+        let changes =
+            old.is_none_or(|old| needs_far(old, &remote) || concerns_far(old, &remote, turn.half));
         if !changes
             && let Some(body) =
                 turn.half.leg.answer_again(&description, remote.clone(), turn.resources)
@@ -113,12 +110,9 @@ impl Session {
         turn.respond(peer_invite.tx, response);
         self.exchange = match peer_invite.request.method {
             Method::Update => Exchange::Idle,
-            _ => Exchange::AwaitingAck {
-                tx: peer_invite.tx,
-                first: false,
-                offered,
-                peer_direction: None,
-            },
+            _ => {
+                Exchange::AwaitingAck { tx: peer_invite.tx, first: false, offered, announced: None }
+            }
         };
         if matches!(self.exchange, Exchange::Idle) {
             turn.resources.index.remove(&Handle::Server(peer_invite.tx));
@@ -157,13 +151,13 @@ impl Session {
             return self.drop_offer(then, Status::SERVER_INTERNAL_ERROR, turn.resources, turn.now);
         };
         match then {
-            AfterAnswer::Settle => turn.connect(far),
+            AfterAnswer::Settle => {
+                turn.connect(far);
+                self.offer_declined_events(turn);
+            }
             AfterAnswer::Undo => {
                 turn.connect(far);
-                if let Some(remote) = &turn.half.leg.media.remote {
-                    let media = turn.half.leg.media.to_far(remote, turn.half.receive);
-                    self.send_update(media, AfterAnswer::Settle, turn);
-                }
+                self.send_description(turn);
             }
             AfterAnswer::Answer(pending) => {
                 let Pending { peer_invite, offer, remote } = *pending;
@@ -175,16 +169,22 @@ impl Session {
         }
     }
 
-    pub(in crate::call) fn handle_update_reject(
-        &mut self,
-        status: Status,
-        resources: &mut Resources,
-        now: Instant,
-    ) {
-        match std::mem::replace(&mut self.exchange, Exchange::Idle) {
-            Exchange::AwaitingFar { then, .. } => self.drop_offer(then, status, resources, now),
-            other => self.exchange = other,
+    pub(in crate::call) fn handle_update_reject(&mut self, status: Status, turn: &mut Turn<'_>) {
+        let then = match std::mem::replace(&mut self.exchange, Exchange::Idle) {
+            Exchange::AwaitingFar { then, .. } => then,
+            other => return self.exchange = other,
+        };
+        // The offer may be a session refresh, which must not fail for a change that this leg can absorb.
+        let leg = &mut turn.half.leg;
+        if let AfterAnswer::Answer(pending) = &then
+            && status != Status::REQUEST_PENDING
+            && leg.media.remote.as_ref().is_some_and(|old| !needs_far(old, &pending.remote))
+            && let Some(body) =
+                leg.answer_again(&pending.offer, pending.remote.clone(), turn.resources)
+        {
+            return self.accept(&pending.peer_invite, body, false, turn);
         }
+        self.drop_offer(then, status, turn.resources, turn.now);
     }
 
     pub(super) fn drop_offer(
@@ -221,9 +221,9 @@ impl Session {
         ack: &Request,
         turn: &mut Turn<'_>,
     ) -> State {
-        let (first, offered, peer_direction) = match self.exchange {
-            Exchange::AwaitingAck { tx, first, offered, peer_direction } if tx == acknowledged => {
-                (first, offered, peer_direction)
+        let (first, offered, announced) = match &mut self.exchange {
+            Exchange::AwaitingAck { tx, first, offered, announced } if *tx == acknowledged => {
+                (*first, *offered, announced.take())
             }
             _ => return State::Talking(self),
         };
@@ -231,7 +231,8 @@ impl Session {
         self.exchange = Exchange::Idle;
         if !offered {
             if first {
-                self.send_direction_change(peer_direction, turn);
+                self.send_change(announced.as_deref(), turn);
+                self.offer_declined_events(turn);
             }
             return State::Talking(self);
         }
@@ -244,20 +245,9 @@ impl Session {
                 if let Some(far) = turn.half.far {
                     turn.connect(far);
                 }
-                let before = before.map(|before| before.direction);
-                self.send_direction_change(before, turn);
+                self.send_change(before.as_ref(), turn);
             }
         }
         State::Talking(self)
-    }
-
-    /// After an answer in an ACK, the other half must know what it did not ask for.
-    pub(super) fn send_direction_change(&mut self, before: Option<Direction>, turn: &mut Turn<'_>) {
-        let Some(remote) = &turn.half.leg.media.remote else { return };
-        let old = before.unwrap_or(Direction::SendRecv);
-        if old != remote.direction {
-            let media = turn.half.leg.media.to_far(remote, turn.half.receive);
-            self.send_update(media, AfterAnswer::Settle, turn);
-        }
     }
 }

@@ -96,7 +96,7 @@ fn accept(
     dialog.confirm();
     let old_flow = turn.dialog_flow(&session.dialog);
     let offered = invite.body.is_empty();
-    let peer_direction = turn.half.leg.media.remote.as_ref().map(|remote| remote.direction);
+    let announced = turn.half.leg.media.remote.clone().map(Box::new);
     // Media is taken from where the peer's SIP comes from, so the flow changes before the answer.
     turn.half.leg.sip.flow = flow;
     let body = match offered {
@@ -132,7 +132,7 @@ fn accept(
         &invite.headers,
         turn,
     );
-    session.exchange = Exchange::AwaitingAck { tx, first: true, offered, peer_direction };
+    session.exchange = Exchange::AwaitingAck { tx, first: true, offered, announced };
     let mut response = session.accept_refresh(invite, turn);
     response.set_body(SDP, body);
     Ok(response)

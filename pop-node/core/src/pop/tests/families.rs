@@ -78,3 +78,67 @@ fn an_heir_has_the_addresses_of_both_families() {
     play(&mut world, "hears iad1 2\nwait 1s\nreturns fra1\nwait 50ms\n");
     assert_eq!(told(&world, "ivan"), "[2001:db8:3::1]:20000", "{}", world.trace);
 }
+
+/// Ivan signals over IPv6 and Bob over IPv4, and each has media only at the other version. Returns the world, and
+/// for each of them their number and our address for their media.
+fn crossed() -> [(World, &'static str, &'static str, &'static str); 2] {
+    [
+        ("ivan", "10.0.0.9", "+48221234567", "127.0.1.1:"),
+        ("bob", "2001:db8::9", "+4930901820", "[2001:db8:1::1]:"),
+    ]
+    .map(|(name, media, number, ours)| {
+        let mut world = after("ipv6 fra1\n");
+        world.phones.get_mut(name).unwrap().media = media.parse().unwrap();
+        (world, name, number, ours)
+    })
+}
+
+#[test]
+fn a_rejected_offer_is_made_at_the_other_family_and_later_ones_begin_there() {
+    for (mut world, name, number, ours) in crossed() {
+        let dial = format!("alice calls {number} pcmu\n");
+        let talk = format!("{name} answers pcmu\nalice acks\nalice hangs up\n{name} oks\n");
+        play(&mut world, &dial);
+        assert!(!told(&world, name).starts_with(ours));
+        play(&mut world, &format!("{name} rejects 488\n"));
+        assert!(world.trace.contains(&format!("-> {name}: INVITE 2 ")), "{}", world.trace);
+        assert!(told(&world, name).starts_with(ours), "{}", world.trace);
+
+        play(&mut world, &format!("{talk}{dial}"));
+        assert!(told(&world, name).starts_with(ours), "{}", world.trace);
+        play(&mut world, &talk);
+        world.phones.get_mut(name).unwrap().told = None;
+        play(
+            &mut world,
+            &format!("{name} calls +6561234567\nwait 50ms\ncarol answers pcmu\nwait 50ms\n"),
+        );
+        assert!(told(&world, name).starts_with(ours), "{}", world.trace);
+    }
+}
+
+#[test]
+fn an_offer_that_is_rejected_at_both_families_fails() {
+    let world =
+        after("ipv6 fra1\nalice calls +48221234567 pcmu\nivan rejects 488\nivan rejects 488\n");
+    assert_eq!(world.trace.matches("-> ivan: INVITE").count(), 2, "{}", world.trace);
+    assert!(world.trace.contains("-> alice: 488"), "{}", world.trace);
+}
+
+#[test]
+fn an_answer_of_the_other_family_is_followed_by_an_offer_of_that_one() {
+    for (mut world, name, number, ours) in crossed() {
+        play(&mut world, &format!("alice calls {number} pcmu\n{name} answers pcmu\nalice acks\n"));
+        assert!(told(&world, name).starts_with(ours), "{}", world.trace);
+        play(
+            &mut world,
+            &format!("{name} answers pcmu\nwait 5s\nalice hangs up\n{name} oks\nwait 60s\n"),
+        );
+        assert_eq!(
+            world.trace.matches(&format!("-> {name}: INVITE")).count(),
+            2,
+            "{}",
+            world.trace
+        );
+        assert!(world.pops.values().all(|pop| pop.is_idle()), "{}", world.trace);
+    }
+}

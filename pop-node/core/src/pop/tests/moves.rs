@@ -37,14 +37,21 @@ fn hears(world: &mut World, at: &str, peer: &str) {
 }
 
 /// The media plane reports when the last packet of this peer came.
-fn reports(world: &mut World, at: &str, peer: &str, last_packet: Instant, has_pauses: bool) {
+fn reports(world: &mut World, at: &str, peer: &str, last_packet: Instant) {
     let now = world.now;
     let point = Some(Point { end: now, received: u64::from(last_packet == now), ..point(0, 4.4) });
-    let report =
-        QualityReport { point, last_packet: Some(last_packet), has_pauses, ..<_>::default() };
+    let report = QualityReport { point, last_packet: Some(last_packet), ..<_>::default() };
     let leg = leg(world, at, peer);
     let event = MediaEvent::LegQuality { leg, report: report.into(), last: false };
     pop(world, at).handle_media_event(event, now);
+    play(world, "wait 100ms");
+}
+
+/// The media plane of fra1 finds that this peer has paused, or sends steadily again.
+fn sends(world: &mut World, peer: &str, is_steady: bool) {
+    let event = MediaEvent::Sending { leg: leg(world, "fra1", peer), is_steady };
+    let now = world.now;
+    pop(world, "fra1").handle_media_event(event, now);
     play(world, "wait 100ms");
 }
 
@@ -140,7 +147,7 @@ fn a_drain_takes_a_leg_back_within_four_seconds_if_no_media_follows() {
     let carol = (id("sin1"), leg(&world, "sin1", "carol"));
     let stream = world.joined[&carol].clone();
     play(&mut world, "drains fra1, wait 50ms, alice answers pcmu, wait 3500ms");
-    assert_says(&world, "sin1 media: solicit");
+    assert_eq!(world.solicited.last().unwrap().0, id("sin1"));
     assert_says(&world, "fra1 -> alice: INVITE 3001");
     assert_eq!(world.joined[&carol], stream);
     play(&mut world, "alice answers pcmu, wait 100s");
@@ -235,19 +242,15 @@ fn a_bye_that_crosses_a_drain_closes_the_leg_that_has_already_moved() {
 }
 
 #[test]
-fn peers_that_were_held_silent_or_pausing_move_without_media() {
-    let cases: [fn(&mut World) -> &'static str; 3] = [
+fn peers_that_were_held_or_pausing_move_without_media() {
+    let cases: [fn(&mut World) -> &'static str; 2] = [
         |world| {
             play(world, "alice reinvites pcmu sendonly, wait 50ms, carol answers pcmu recvonly");
             play(world, "wait 50ms, alice acks, wait 100ms");
             "pcmu sendonly"
         },
         |world| {
-            reports(world, "fra1", "alice", Instant::ZERO, false);
-            "pcmu"
-        },
-        |world| {
-            reports(world, "fra1", "alice", world.now, true);
+            sends(world, "alice", false);
             "pcmu"
         },
     ];
@@ -257,6 +260,25 @@ fn peers_that_were_held_silent_or_pausing_move_without_media() {
         play(&mut world, &format!("drains fra1, wait 50ms, alice answers {answer}, wait 50ms"));
         assert_eq!(pop(&mut world, "fra1").active_calls(), 0, "{}", world.trace);
     }
+}
+
+#[test]
+fn a_standby_knows_of_a_pause_and_of_its_end_before_the_next_report() {
+    for (changes, without_media) in [(&[false][..], 0), (&[false, true], 1)] {
+        let mut world = talking(REMOTE);
+        changes.iter().for_each(|is_steady| sends(&mut world, "alice", *is_steady));
+        play(&mut world, "dies fra1, lost fra1, wait 50ms, alice answers pcmu, wait 4s");
+        assert_eq!(pop(&mut world, "sin1").counters().halves_without_media, without_media);
+    }
+}
+
+#[test]
+fn the_gap_that_a_drain_itself_causes_at_the_old_pop_does_not_hide_a_firewall() {
+    let mut world = talking(REMOTE);
+    play(&mut world, "drains fra1, wait 50ms, alice answers pcmu, wait 500ms");
+    sends(&mut world, "alice", false);
+    play(&mut world, "wait 3s, alice answers pcmu, wait 1s");
+    assert_eq!(guard(&mut world).obstacle, Some(DrainBlocker::NoMedia(id("sin1"), trunk("alice"))));
 }
 
 #[test]
@@ -347,7 +369,7 @@ fn a_call_whose_peer_is_lost_is_billed_until_its_last_media() {
         let mut world = talking(call);
         let last_packet = world.now;
         play(&mut world, "wait 12s");
-        reports(&mut world, at, peer, last_packet, false);
+        reports(&mut world, at, peer, last_packet);
         let silent = format!("silent {at} {}", leg(&world, at, peer));
         play(
             &mut world,
@@ -366,7 +388,7 @@ fn a_call_whose_peer_is_lost_is_billed_until_its_last_media() {
 fn a_silent_peer_is_billed_as_long_as_it_responds() {
     let mut world = talking(LOCAL);
     play(&mut world, "wait 12s");
-    reports(&mut world, "fra1", "alice", Instant::ZERO, false);
+    reports(&mut world, "fra1", "alice", Instant::ZERO);
     let silent = format!("silent fra1 {}", leg(&world, "fra1", "alice"));
     play(&mut world, &format!("{silent}, until alice is asked 10s, alice oks"));
     let responded = world.now;
@@ -379,7 +401,7 @@ fn a_silent_peer_is_billed_as_long_as_it_responds() {
 fn silence_is_billed_if_a_party_hangs_up() {
     let mut world = talking(LOCAL);
     play(&mut world, "wait 12s");
-    reports(&mut world, "fra1", "alice", Instant::ZERO, false);
+    reports(&mut world, "fra1", "alice", Instant::ZERO);
     play(&mut world, "alice hangs up");
     assert_eq!(billed(&world).ended, world.now);
 }

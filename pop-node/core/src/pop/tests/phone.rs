@@ -91,7 +91,7 @@ impl Phone {
         NameAddr::new(Uri::sip(Some(&self.name), self.address))
     }
 
-    /// Describes codecs such as `pcmu,opus,red,dtmf`, with a direction or `zero` for the old way to hold.
+    /// Describes formats such as `pcmu,opus,dtmf,ptime:30`, with a direction or `zero` for the old way to hold.
     /// `srtp1` encrypts with the first of its keys, and `srtp9` with one that answers no line of ours.
     pub(super) fn describe(&mut self, codecs: &str, direction: &str) -> Bytes {
         self.version += 1;
@@ -120,7 +120,14 @@ impl Phone {
                 profile = "SAVP";
                 continue;
             }
+            if codec.contains("ptime:") {
+                maps.push_str(&format!("a={codec}\r\n"));
+                continue;
+            }
             let (number, map) = match codec {
+                "cn" => (13, "CN/8000"),
+                "dtmf-as-120" => (120, "telephone-event/8000"),
+                "opus-slow" => (96, "opus/48000/2\r\na=fmtp:96 maxaveragebitrate=12000"),
                 "pcmu" => (0, "PCMU/8000"),
                 "pcma" => (8, "PCMA/8000"),
                 "g722" => (9, "G722/8000"),
@@ -404,6 +411,7 @@ pub(super) fn describe(bytes: &Bytes) -> String {
                 Ok(media) => {
                     let codecs: Vec<_> = media.codecs.iter().map(codec_name).collect();
                     let event = if media.telephone_events.is_empty() { "" } else { ",DTMF" };
+                    let noise = media.comfort_noise.map_or("", |_| ",CN");
                     let red = media.redundant(Codec::Opus).map_or("", |_| ",RED");
                     let opus = media.format(Codec::Opus).and_then(|f| f.fmtp.as_deref());
                     let opus = opus.filter(|fmtp| *fmtp != "useinbandfec=1");
@@ -417,7 +425,7 @@ pub(super) fn describe(bytes: &Bytes) -> String {
                         format!(" SRTP {}", keys.join(" or "))
                     };
                     format!(
-                        " ({}{event}{red}{opus}{ptime}{keys} {:?} v{version})",
+                        " ({}{event}{noise}{red}{opus}{ptime}{keys} {:?} v{version})",
                         codecs.join(","),
                         media.direction
                     )

@@ -45,6 +45,8 @@ pub(super) struct World {
     pub(super) joined: BTreeMap<(PopId, proto::id::LegId), MediaPeer>,
     /// The leg that was set last at each POP.
     pub(super) legs: BTreeMap<PopId, (proto::id::LegId, pop_media::media::LegParams)>,
+    /// The legs whose media was solicited, in order. Nearly all are, so the trace leaves that out.
+    pub(super) solicited: Vec<(PopId, proto::id::LegId)>,
     pub(super) sequences: BTreeMap<(PopId, proto::id::LegId), pop_media::media::SequenceEstimate>,
     /// The browser's leg that was set last at each POP.
     pub(super) browsers: BTreeMap<PopId, (proto::id::LegId, pop_media::media::BrowserParams)>,
@@ -134,6 +136,7 @@ impl World {
             routers: BTreeMap::new(),
             joined: BTreeMap::new(),
             legs: BTreeMap::new(),
+            solicited: Vec::new(),
             sequences: BTreeMap::new(),
             browsers: BTreeMap::new(),
             probes: BTreeMap::new(),
@@ -393,7 +396,7 @@ impl World {
                 self.report_probe(id, leg);
                 format!("mute {leg}")
             }
-            MediaCommand::SolicitMedia { leg } => format!("solicit {leg}"),
+            MediaCommand::SolicitMedia { leg } => return self.solicited.push((id.clone(), leg)),
             MediaCommand::Ringback { leg, is_on } => format!("ringback {is_on} for {leg}"),
             MediaCommand::Hold { leg, is_on } => format!("hold {is_on} for {leg}"),
             MediaCommand::Disconnect { leg } => format!("part {leg}"),

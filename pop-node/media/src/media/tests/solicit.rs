@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::ringback::played;
 use super::*;
-use crate::codec::Relayed;
+use crate::codec::{COMFORT_NOISE, Relayed};
 
 const LEG: LegId = LegId(5);
 
@@ -25,6 +25,15 @@ fn talk(media: &mut Media, leg: LegId, first: u32, span: Range<u64>) -> Vec<Vec<
         made.extend(played(media, ms..ms + 20));
     }
     made
+}
+
+/// Returns what the call has been told since the last time.
+fn steadiness(media: &mut Media) -> Vec<bool> {
+    let is_steady = |event| match event {
+        MediaEvent::Sending { is_steady, .. } => Some(is_steady),
+        _ => None,
+    };
+    std::iter::from_fn(|| media.poll_event()).filter_map(is_steady).collect()
 }
 
 #[test]
@@ -65,4 +74,30 @@ fn silence_keeps_to_short_packets() {
     let mut params = params(Codec::Pcma, 5);
     params.codec.ptime_ms = 10;
     assert_eq!(played(&mut solicited(params), 0..1_000), vec![vec![0xd5; 80]; 5]);
+}
+
+#[test]
+fn a_gap_is_reported_after_half_a_second_and_only_a_pause_is_remembered() {
+    for (next, afterwards) in [(50, &[][..]), (150, &[true])] {
+        let mut media = solicited(params(Codec::Pcmu, 5));
+        talk(&mut media, LEG, 0, 0..1_000);
+        played(&mut media, 1_000..1_460);
+        assert!(steadiness(&mut media).is_empty());
+        played(&mut media, 1_460..1_560);
+        assert_eq!(steadiness(&mut media), [false]);
+        played(&mut media, 1_560..3_000);
+        // With packets missing, the gap was an outage.
+        talk(&mut media, LEG, next, 3_000..4_000);
+        assert_eq!(steadiness(&mut media), afterwards);
+    }
+}
+
+#[test]
+fn comfort_noise_is_reported_at_once() {
+    let mut media = solicited(params(Codec::Pcmu, 5));
+    talk(&mut media, LEG, 0, 0..100);
+    media.handle_rtp(LEG, address(5), &mut packet(header(COMFORT_NOISE, 5), &[70]), at(100));
+    assert_eq!(steadiness(&mut media), [false]);
+    talk(&mut media, LEG, 6, 300..2_000);
+    assert!(steadiness(&mut media).is_empty());
 }
