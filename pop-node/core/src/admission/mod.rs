@@ -44,8 +44,9 @@ use crate::resources::{
     AuthRequest, CalledParty, Cdr, CdrRole, Demand, Details, EndCause, Handle, Record, Refusal,
     Resources,
 };
-use crate::route::{Candidate, Query};
+use crate::route::{Candidate, Exemption, Origin, Query};
 use crate::token::Claims;
+use crate::view::View;
 
 struct Arrival {
     tx: ServerTx,
@@ -60,6 +61,19 @@ struct Arrival {
     to: CalledParty,
     /// Of a browser.
     claims: Option<Claims>,
+}
+
+impl Arrival {
+    fn exemption(&self, view: &View) -> Exemption {
+        let CalledParty::Number(to) = &self.to else { return Exemption::None };
+        let origin = Origin {
+            source: Some(&self.trunk),
+            from: self.from.as_ref(),
+            callee: None,
+            is_sos: !self.caller.service.is_empty(),
+        };
+        Exemption::of(view, to, origin)
+    }
 }
 
 /// The validated parts of an INVITE that may become a call.
@@ -191,7 +205,8 @@ fn check(
     }
     let is_emergency = matches!(&arrival.to, CalledParty::Number(to) if emergency::is_emergency(&arrival.caller, to));
     authenticate(resources, trunk, &arrival.flow, request, is_emergency, now)?;
-    check_dial_claim(resources, arrival, now)?;
+    let exemption = arrival.exemption(&resources.view);
+    check_dial_claim(resources, arrival, exemption, now)?;
     if !accepts_sdp(request) {
         return Err((plain(request, Status::NOT_ACCEPTABLE), Refusal::BadOffer));
     }
@@ -203,10 +218,10 @@ fn check(
     let CalledParty::Number(to) = arrival.to.clone() else {
         return Err((plain(request, Status::NOT_FOUND), why_unread(&arrival.to, trunk)));
     };
-    if arrival.needs_unknown_part && !emergency::is_emergency(&arrival.caller, &to) {
+    if arrival.needs_unknown_part && !is_emergency {
         return Err((plain(request, Status::UNSUPPORTED_MEDIA_TYPE), Refusal::BadOffer));
     }
-    if sick::turns_call_away(resources, trunk) && !emergency::is_emergency(&arrival.caller, &to) {
+    if sick::turns_call_away(resources, trunk) && !is_emergency {
         return Err((busy(request), Refusal::Sick));
     }
     if forgery::is_suspect(resources, &trunk_id, trunk, &arrival.flow) && !is_emergency {
@@ -214,8 +229,8 @@ fn check(
     }
     let random = resources.ids.random();
     let unix_ms = resources.router.unix_ms(now);
-    // urn:service:sos may stand for any number.
-    let source = arrival.caller.service.is_empty().then_some(trunk);
+    let limited_trunk = (exemption != Exemption::Full).then_some(&trunk_id);
+    let source = (!exemption.applies()).then_some(trunk);
     let query = Query { to: &to, local: &resources.config.id, random, unix_ms, now };
     let plan = match arrival.claims.as_ref().and_then(|claims| claims.app.as_deref()) {
         Some(app) => resources.router.plan_app(&resources.view, app, query),
@@ -223,7 +238,7 @@ fn check(
     };
     let is_transcoded = needs_transcoding(resources, trunk, offer.as_ref(), &plan);
     let demand = Demand { is_transcoded, is_emergency };
-    let candidates = match find_refusal(resources, Some(&trunk_id), &plan, demand) {
+    let candidates = match find_refusal(resources, limited_trunk, &plan, demand) {
         None => plan.candidates,
         // With Retry-After, the carrier would avoid this POP for all numbers.
         Some(Refusal::NoAppNode) => {
@@ -246,18 +261,18 @@ fn check(
 fn check_dial_claim(
     resources: &mut Resources,
     arrival: &Arrival,
+    exemption: Exemption,
     now: Instant,
 ) -> Result<(), (Response, Refusal)> {
     let (Some(claims), CalledParty::Number(to)) = (&arrival.claims, &arrival.to) else {
         return Ok(());
     };
-    let Arrival { request, trunk, caller, .. } = arrival;
+    let Arrival { request, trunk, .. } = arrival;
     let is_allowed = match &claims.app {
         Some(app) => {
-            !emergency::is_emergency(caller, to)
-                && browser::may_call_app(app, request, trunk, &resources.view)
+            !exemption.applies() && browser::may_call_app(app, request, trunk, &resources.view)
         }
-        None => claims.may_dial(to),
+        None => exemption == Exemption::Full || claims.may_dial(to),
     };
     if is_allowed {
         return Ok(());

@@ -257,6 +257,75 @@ fn a_page_calls_only_what_its_token_allows_and_shows_the_number_of_its_trunk() {
     assert!(!String::from_utf8_lossy(&invite.serialize()).contains("901899"));
 }
 
+/// Returns an office in Germany whose caps, destination rules and trunk limits refuse everything.
+fn closed_office() -> Office {
+    let mut office =
+        Office::with_browsers(&["default_region=DE", "numbers.emergency_numbers=1455"]);
+    for prefix in ["49", "49112", "491455", "49115", "49201"] {
+        office.route(prefix, &["alice"]);
+    }
+    office.0.tells_log = true;
+    office.0.close("trunk/web", "+");
+    office.0.publish(Kind::Cap(proto::control::Cap { calls: Some(0), ..<_>::default() }));
+    office.open_page("page", "sin1");
+    office
+}
+
+#[test]
+fn an_emergency_call_needs_no_permission_and_outlasts_every_cap() {
+    for number in ["112", "+49112", "1455"] {
+        let mut office = closed_office();
+        office.call_from("page", number, &[]);
+        office.play("alice answers pcmu");
+        office.page_does("page", "acks");
+        office.play("wait 5s");
+        office.assert_status("page", 200);
+        assert!(office.phone("page").requests.is_empty(), "{number}");
+        office.finish("page", "alice");
+        assert!(!office.0.trace.contains("EmergencyCallFailed"));
+    }
+}
+
+#[test]
+fn no_other_number_shares_the_exemption_or_raises_the_alarm() {
+    let mut office = closed_office();
+    for number in ["115", "201", "49", "11880", "1120", "+4911234567", "0112", "+493023125112"] {
+        office.call_from("page", number, &[]);
+        let status = office.phone("page").response.clone().unwrap().status;
+        assert!(status == 403 || status == 404, "{number}: {status}");
+    }
+    assert!(office.phone("alice").requests.is_empty());
+    assert!(!office.0.trace.contains("EmergencyCallFailed"), "{}", office.0.trace);
+}
+
+#[test]
+fn an_emergency_call_without_a_route_or_refused_by_the_carrier_raises_the_alarm() {
+    let mut office = closed_office();
+    office.call_from("page", "110", &[]);
+    office.assert_status("page", 404);
+    office.call_from("page", "112", &[]);
+    office.play("alice rejects 403; wait 5s");
+    let alarms = office.0.trace.lines().filter(|line| line.contains("EmergencyCallFailed"));
+    let alarms = Vec::from_iter(alarms);
+    let [unrouted, refused] = *alarms else { panic!("{}", office.0.trace) };
+    assert!(unrouted.contains("NoRoute") && refused.contains("Rejected"), "{alarms:?}");
+}
+
+#[test]
+fn a_full_trunk_takes_an_emergency_call_but_no_call_to_an_extension() {
+    let mut office = Office::with_browsers(&["default_region=DE", "max_calls=1"]);
+    office.route("49112", &["alice"]);
+    office.route("49201", &["alice"]);
+    office.open_page("busy", "sin1");
+    office.call_from("busy", "201", &["+"]);
+    office.got("alice", &Method::Invite);
+    office.load_page("page", USER, "sin1");
+    office.call_from("page", "201", &["+"]);
+    office.assert_status("page", 503);
+    office.call_from("page", "112", &[]);
+    office.got("alice", &Method::Invite);
+}
+
 #[test]
 fn a_token_with_app_calls_only_that_app_of_the_centres_tenant_and_takes_no_call() {
     let mut office = Office::with_browsers(&[]);
