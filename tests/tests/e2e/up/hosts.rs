@@ -369,9 +369,9 @@ fn a_second_host_joins_in_a_private_network_and_each_mistake_names_its_fix() {
             expect(&printed, &["runs: signer, control, pop, proxy.", "private address 10.9.0.2"])?;
             ensure!(!printed.contains("cannot reach desk"), "{printed}");
             assert_eq!(second.run(super::tls::READERS)?, "voxmesh\n");
-            first.run(&format!(
-                "openssl s_client -connect iad1.{NAME}:5061 -verify_return_error < /dev/null"
-            ))?;
+            first.run("ip address add 10.9.0.9/24 dev lan")?;
+            let as_carrier = "openssl s_client -bind 10.9.0.9:0 -verify_return_error < /dev/null";
+            until(|| first.run(&format!("{as_carrier} -connect iad1.{NAME}:5061"))).await?;
             let processes = second.run("cat /run/systemd/*.pid")?;
             send("")?;
             second.run("meshctl join /run/file")?;

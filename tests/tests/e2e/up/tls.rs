@@ -32,8 +32,9 @@ pub(super) const READERS: &str = "for user in nobody voxmesh voxmesh-control vox
 /// Returns a script that prints the serial number of a POP's certificate, if it suits Teams and chains to `root`.
 fn serial(name: &str, root: &str) -> String {
     format!(
-        "shown=$(openssl s_client -connect {name}:5061 -verify_hostname {name} -verify_return_error \
-           -CAfile {root} -tls1_2 -cipher ECDHE-RSA-AES256-GCM-SHA384 < /dev/null 2>&1)
+        "shown=$(openssl s_client -bind {CARRIER}:0 -connect {name}:5061 -verify_hostname {name} -verify_return_error \
+           -CAfile {root} -tls1_2 -cipher ECDHE-RSA-AES256-GCM-SHA384 < /dev/null 2>&1) ||
+           {{ echo \"$shown\" >&2; exit 1; }}
          echo \"$shown\" | openssl x509 -serial -noout"
     )
 }
@@ -113,8 +114,6 @@ fn one_flag_encrypts_a_trunk_and_a_call_outlives_a_new_certificate() {
                --acme https://localhost:14000/dir --acme-ca /etc/voxmesh/pebble.pem --accept-terms"
         ))?;
         expect(&printed, &["5061", "SIP over TLS"])?;
-        let serial = serial(NAME, "/run/root.pem");
-        let first = until(|| host.run(&serial)).await?;
 
         let carrier = Carrier::start(dir.path(), "198.51.100.5").await?;
         host.write("/run/carrier.pem", &std::fs::read_to_string(dir.path().join("carrier.pem"))?)?;
@@ -124,6 +123,8 @@ fn one_flag_encrypts_a_trunk_and_a_call_outlives_a_new_certificate() {
         ))?;
         expect(&printed, &["tls:198.51.100.5:5061 (voice.example.com)"])?;
         ensure!(!printed.contains("udp:"), "{printed}");
+        let serial = serial(NAME, "/run/root.pem");
+        let first = until(|| host.run(&serial)).await?;
         carrier.call().await?;
 
         let pop = host.run("cat /run/systemd/pop-node.pid")?;
