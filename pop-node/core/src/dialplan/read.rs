@@ -51,10 +51,10 @@ impl DialPlan<'_> {
         let name = Some(&self.options.called_header_in).filter(|name| !name.is_empty());
         let value = name.and_then(|name| request.headers.get(&HeaderName::new(name)));
         let Some(value) = value else { return DialledNumber::of(&request.uri) };
-        match NameAddr::parse(value) {
-            Ok(address) => DialledNumber::of(&address.uri),
+        match NameAddr::parse_list(value).next() {
+            Some(address) => DialledNumber::of(&address.uri),
             // Headers of a vendor's own often have the bare number.
-            Err(_) => DialledNumber::new(&String::from_utf8_lossy(value)),
+            None => DialledNumber::new(&String::from_utf8_lossy(value)),
         }
     }
 

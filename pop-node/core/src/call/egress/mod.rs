@@ -114,6 +114,21 @@ impl ValidatedSetup {
             signature: None,
         })
     }
+
+    /// The record has the real caller, whomever the trunk is shown.
+    fn to_record(&self, now: Instant) -> Record {
+        let (from, withheld) = match &self.replaced {
+            Some(real) => (E164::parse(&real.number).ok(), real.withheld),
+            None => (self.from.clone(), self.caller.withheld),
+        };
+        let details =
+            Details { withheld, is_sos: !self.caller.service.is_empty(), ..<_>::default() };
+        Record {
+            trunk_out: Some(self.trunk.clone()),
+            attempts: 1,
+            ..Record::new(from, self.to.clone(), details, now)
+        }
+    }
 }
 
 /// Takes a setup, or rejects it and gives `None`.
@@ -165,25 +180,7 @@ pub(super) fn begin(
         &back,
         Kind::Progress(CallProgress { status: Status::TRYING.into(), ..<_>::default() }),
     );
-    let real = wanted.replaced.as_ref().unwrap_or(&wanted.caller);
-    let record = Record {
-        trunk_out: Some(wanted.trunk.clone()),
-        peer: back.peer().cloned(),
-        attempts: 1,
-        ..Record::new(
-            wanted
-                .replaced
-                .as_ref()
-                .map_or(wanted.from.clone(), |real| E164::parse(&real.number).ok()),
-            wanted.to.clone(),
-            Details {
-                withheld: real.withheld,
-                is_sos: !wanted.caller.service.is_empty(),
-                ..<_>::default()
-            },
-            now,
-        )
-    };
+    let record = Record { peer: back.peer().cloned(), ..wanted.to_record(now) };
     let params = HalfParams { key, call_id, side: Side::Egress, link: Some(back), peer_leg };
     let mut half = Half::new(params, leg, record, resources);
     resources.history.correlate(key.0, &wanted.sip_call_id);
