@@ -199,6 +199,17 @@ impl Encoder {
         Ok(Self { codec, rate, encoding })
     }
 
+    /// Returns the encoder in `slot`, after replacing it if it is not one of `codec`.
+    pub fn reuse(
+        slot: &mut Option<Self>,
+        codec: Codec,
+        rate: u32,
+        config: EncoderConfig,
+    ) -> Result<&mut Self, CodecError> {
+        let known = slot.take().filter(|encoder| encoder.codec == codec);
+        Ok(slot.insert(known.map_or_else(|| Self::new(codec, rate, config), Ok)?))
+    }
+
     pub const fn codec(&self) -> Codec {
         self.codec
     }

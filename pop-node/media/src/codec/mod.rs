@@ -9,6 +9,7 @@ mod coder;
 pub mod complexity;
 mod conceal;
 mod denoise;
+pub mod dtmf;
 mod g711;
 mod noise;
 mod opus_config;

@@ -32,7 +32,7 @@ reasons! {
     /// The encoder or decoder refused it.
     CodecFailed = "codec_failed",
     DuplicateDatagram = "duplicate_datagram",
-    /// Its phone sent the key both by INFO and in RTP.
+    /// Its phone sent the key in two ways, such as by INFO and in RTP.
     DuplicateKey = "duplicate_key",
     /// The STUN and DTLS of a browser exceeded the rate limit.
     HandshakeFlood = "handshake_flood",
@@ -54,6 +54,8 @@ reasons! {
     MalformedRtcp = "malformed_rtcp",
     MalformedRedundancy = "malformed_redundancy",
     MalformedRtp = "malformed_rtp",
+    /// The peer is being played the tones of a key instead.
+    PlayingKey = "playing_key",
     /// It is already in the playout buffer, or already played.
     PlayoutDuplicate = "playout_duplicate",
     PlayoutFull = "playout_full",
@@ -75,6 +77,8 @@ reasons! {
     SrtpTag = "srtp_tag",
     /// Its sequence number is far from those of its source.
     StraySequence = "stray_sequence",
+    /// A newer stream or address of the peer has replaced its own.
+    Superseded = "superseded",
     /// It is larger than a datagram or packet may be.
     TooLarge = "too_large",
     /// Output waited too long to be fetched.

@@ -132,6 +132,8 @@ struct LegSources {
     ssrc: Option<u32>,
     received: Option<StreamKey>,
     received_since: Instant,
+    /// What the leg received before its SDP named another address.
+    replaced: Option<StreamKey>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -146,6 +148,7 @@ pub(super) struct Owner {
 pub(super) struct Demux {
     legs: Map<LegId, LegSources>,
     streams: Map<StreamKey, Owner>,
+    replaced: LegIndex<StreamKey>,
     ssrcs: LegIndex<u32>,
     /// Legs by the address from which they received packets, or by a trusted address in their SDP.
     at: LegIndex<SocketAddr>,
@@ -164,6 +167,7 @@ impl Demux {
         Self {
             legs: Map::new(seed),
             streams: Map::new(seed),
+            replaced: LegIndex(Map::new(seed)),
             ssrcs: LegIndex(Map::new(seed)),
             at: LegIndex(Map::new(seed)),
             claims: LegIndex(Map::new(seed)),
@@ -188,6 +192,7 @@ impl Demux {
             // The latch is reset, too.
             received: before.and_then(|before| before.received).filter(|_| !moved),
             received_since: before.unwrap_or_default().received_since,
+            replaced: before.and_then(|it| it.received.filter(|_| moved).or(it.replaced)),
         };
         if before == Some(now) {
             return;
@@ -274,6 +279,7 @@ impl Demux {
             holders.add(rtp, leg);
         }
         now.rtcp.into_iter().for_each(|address| self.rtcp.add(address, leg));
+        now.replaced.into_iter().for_each(|stream| self.replaced.add(stream, leg));
         if let Some(ssrc) = now.ssrc {
             self.ssrcs.add(ssrc, leg);
             now.rtp.into_iter().for_each(|address| {
@@ -294,6 +300,7 @@ impl Demux {
             self.claims.remove(&address, leg);
         }
         known.rtcp.into_iter().for_each(|address| self.rtcp.remove(&address, leg));
+        known.replaced.into_iter().for_each(|stream| self.replaced.remove(&stream, leg));
         for ssrc in known.ssrc.into_iter().chain(known.received.map(|(_, ssrc)| ssrc)) {
             self.ssrcs.remove(&ssrc, leg);
         }
@@ -326,6 +333,10 @@ impl Demux {
             return Ok(leg);
         }
         if let Some(leg) = self.claims.only(&source)? {
+            return Ok(leg);
+        }
+        // Late packets must not be taken for the first ones of another leg.
+        if let Some(leg) = self.replaced.only(&(source, ssrc))? {
             return Ok(leg);
         }
         let holders = self.ssrcs.0.get(&ssrc).map_or(&[][..], Vec::as_slice);
@@ -367,6 +378,7 @@ impl Demux {
     pub(super) fn is_empty(&self) -> bool {
         self.legs.is_empty()
             && self.streams.is_empty()
+            && self.replaced.0.is_empty()
             && self.ssrcs.0.is_empty()
             && self.at.0.is_empty()
             && self.claims.0.is_empty()

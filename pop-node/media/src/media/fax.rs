@@ -40,11 +40,13 @@ impl Media {
         if leg.is_late_sound(packet) {
             return Err(DropReason::UnknownPayloadType);
         }
-        let is_first = !leg.latch.is_locked();
-        if matches!(leg.latch.packet(source, now), Source::Refused) {
-            return Err(DropReason::WrongSource);
+        let was_locked = leg.latch.is_locked();
+        match leg.latch.packet(source, now) {
+            Source::Refused => return Err(DropReason::WrongSource),
+            Source::Superseded => return Err(DropReason::Superseded),
+            Source::Current | Source::Moved | Source::Replaced => {}
         }
-        if is_first {
+        if !was_locked && leg.latch.is_locked() {
             self.events.push(MediaEvent::FirstPacket { leg: id });
         }
         match &leg.far {

@@ -11,10 +11,13 @@ use super::latch::{Latch, SILENCE, Source};
 use super::measure::SilenceCause;
 use super::monitor::{Monitor, RatingContext, SILENCE_REPORT_AFTER, Silence, loss};
 use super::offload::LegOffload;
-use super::outgoing::Outgoing;
+use super::outgoing::{Feed, Outgoing};
 use super::quality_report::MediaFault;
 use super::redundancy::PreviousPacket;
+use super::relay::Arrival;
 use super::secure::Security;
+use super::sources::Sources;
+use super::tones::Tones;
 use super::transcode::Transcoder;
 use super::{
     Direction, DropReason, Events, Format, LegParams, LinkKey, MediaEvent, Point, QualityReport,
@@ -91,6 +94,9 @@ pub(super) struct Feedback {
     rate: RateLimit,
 }
 
+/// The transcoder makes no shorter packets.
+const PTIME_MS_MIN: u32 = 10;
+
 /// Longer than the gaps of Opus DTX.
 pub(super) const PAUSE_MIN: Duration = Duration::from_secs(1);
 
@@ -130,7 +136,10 @@ pub(super) struct Leg {
     packet_ms: Option<u32>,
     pub(super) latch: Latch,
     pub(super) reception: Reception,
+    pub(super) sources: Sources,
     pub(super) outgoing: Outgoing,
+    /// Audio for the peer came in packets above its `a=maxptime`, so the transcoder makes shorter ones.
+    repacketizes: bool,
     pub(super) far: Option<FarEnd>,
     /// A serial number of the connection, by which a stream tells a new feed from an old one.
     pub(super) connection: u64,
@@ -143,6 +152,7 @@ pub(super) struct Leg {
     pub(super) browser: Option<Box<Browser>>,
     /// DTMF state, created with the first key for the peer.
     pub(super) keys: Option<Box<Keys>>,
+    pub(super) tones: Option<Box<Tones>>,
     /// The previous packet, which is repeated in the next one if redundancy was negotiated.
     pub(super) before: Option<Box<PreviousPacket>>,
     pub(super) monitor: Monitor,
@@ -172,7 +182,9 @@ impl Leg {
             packet_ms: None,
             latch: Latch::default(),
             reception: Reception::default(),
+            sources: Sources::default(),
             outgoing,
+            repacketizes: false,
             far: None,
             connection: 0,
             inward: Bridge::default(),
@@ -181,6 +193,7 @@ impl Leg {
             secure: Security::default(),
             browser: None,
             keys: None,
+            tones: None,
             before: None,
             monitor: Monitor::begin(now),
             last_packet: None,
@@ -223,13 +236,17 @@ impl Leg {
         {
             self.outgoing.renew();
         }
+        let rtcp = self.rtcp_remote().map(|(address, _)| address);
         self.feedback.address = None;
         if self.browser.is_none() {
-            self.latch.signal(params.remote_rtp, &params.trusted);
+            self.latch.signal(params.remote_rtp, &params.trusted, rtcp, now);
             self.secure.agree(params.srtp.as_deref(), now);
         }
         let copies = params.sent_redundant().is_some();
         self.before = copies.then(|| self.before.take().unwrap_or_default());
+        let detects = params.detect_tones && !params.codec.codec.is_relayed();
+        self.tones = detects.then(|| self.tones.take().unwrap_or_default());
+        self.repacketizes = false;
         self.current_codec = Some(params.codec.codec);
         self.params = Some(params.clone());
     }
@@ -238,9 +255,20 @@ impl Leg {
         self.current_codec
     }
 
-    /// Does audio of a codec leave by this leg as it is?
-    pub(super) fn relays(&self, codec: Codec) -> bool {
-        self.params.as_ref().is_some_and(|params| params.sent(codec).codec == codec)
+    /// Does this packet leave by the leg as it is?
+    pub(super) fn relays(&mut self, arrival: Arrival, payload: &[u8]) -> bool {
+        let Some(params) = &self.params else { return false };
+        if let Some(max_ms) = params.max_ptime_ms.filter(|_| arrival.kind == Kind::Audio) {
+            let packet_ms = arrival.codec.packet_ms(payload);
+            self.repacketizes |= packet_ms.is_some_and(|ms| ms > max_ms.max(PTIME_MS_MIN));
+        }
+        params.sent(arrival.codec).codec == arrival.codec && !arrival.is_noisy && !self.repacketizes
+    }
+
+    /// Returns whether audio for the peer gives way to the tones of a key.
+    pub(super) fn plays_tones(&self) -> bool {
+        self.keys.as_ref().is_some_and(|keys| keys.is_playing())
+            && self.params.as_ref().is_some_and(|params| params.keys_as_tones)
     }
 
     /// Returns what the payload type says a packet is, and the codec of the audio it belongs to.
@@ -280,15 +308,15 @@ impl Leg {
         })
     }
 
-    /// Checks and counts a packet from the peer. Returns its kind and any change in its stream.
-    pub(super) fn receive(
+    /// Checks a packet from the peer. Returns its kind, and the codec of the audio it belongs to.
+    pub(super) fn admit(
         &mut self,
         id: LegId,
         source: SocketAddr,
         packet: &Packet<'_>,
         events: &mut Events,
         now: Instant,
-    ) -> Result<(Kind, Option<StreamChange>), DropReason> {
+    ) -> Result<(Kind, Codec), DropReason> {
         let params = self.params.as_ref().ok_or(DropReason::NotConnected)?;
         let Some((kind, codec)) = self.kind(packet) else {
             // A packet from an unknown source must not change the peer's codec.
@@ -306,35 +334,82 @@ impl Leg {
         if !params.direction.receives() {
             return Err(DropReason::NotReceiving);
         }
+        let was_locked = self.latch.is_locked();
         match self.latch.packet(source, now) {
-            Source::Current => {}
-            Source::Moved => events.push(MediaEvent::Latched { leg: id, remote: source }),
+            Source::Current | Source::Replaced => {}
+            Source::Moved => {
+                self.feedback.address.take_if(|rtcp| self.latch.is_late_report(*rtcp, now));
+                events.push(MediaEvent::Latched { leg: id, remote: source });
+            }
+            Source::Superseded => return Err(DropReason::Superseded),
             Source::Refused => {
                 self.monitor.refuse(MediaFault::UntrustedSource(source.ip()), now);
                 return Err(DropReason::WrongSource);
             }
         }
-        if !self.reception.admit(packet.header.ssrc, packet.header.sequence) {
+        if !was_locked && self.latch.is_locked() {
+            self.sources.forget_replaced();
+        }
+        Ok((kind, codec))
+    }
+
+    /// Counts a packet that was admitted. Returns it as it goes on, and any change in the peer's stream.
+    pub(super) fn receive(
+        &mut self,
+        id: LegId,
+        Packet { header, payload }: &Packet<'_>,
+        (kind, codec): (Kind, Codec),
+        events: &mut Events,
+        now: Instant,
+    ) -> Result<(Arrival, Option<StreamChange>), DropReason> {
+        let feed = Feed::Rtp(self.connection, header.ssrc);
+        let arrival = Arrival {
+            marker: header.marker,
+            has_copies: matches!(kind, Kind::Redundant(_)),
+            is_noisy: self.params.as_ref().is_some_and(|params| params.suppress_noise),
+            ..Arrival::new(feed, kind, header.sequence, header.timestamp, codec)
+        };
+        if let Kind::Event(event, _) = kind
+            && self.reception.is_other(header.ssrc, header.sequence)
+        {
+            self.note_packet(now);
+            let timestamp = self.sources.note_separate_event(header, event, &self.reception, now);
+            return Ok((Arrival { timestamp, is_separate: true, ..arrival }, None));
+        }
+        let current = self.reception.source().map(|(ssrc, _)| ssrc);
+        if !self.sources.admit_audio(header.ssrc, current, now) {
+            return Err(DropReason::Superseded);
+        }
+        if !self.reception.admit(header.ssrc, header.sequence) {
             return Err(DropReason::StraySequence);
         }
         if self.reception.received() == 0 {
             events.push(MediaEvent::FirstPacket { leg: id });
         }
+        if kind == Kind::Noise {
+            self.monitor.note_comfort_noise(id, events);
+        }
+        if self.note_packet(now) {
+            self.note_gap(header);
+        }
+        self.current_codec = Some(codec);
+        let packet_ms = if kind == Kind::Audio { codec.packet_ms(payload) } else { None };
+        let change = self.count(header, packet_ms);
+        if !matches!(kind, Kind::Event(..)) {
+            self.reception.arrival(header.timestamp, codec.clock_rate(), now);
+            self.sources.note_audio(self.packet_ms, now);
+        }
+        Ok((arrival, change))
+    }
+
+    /// Ends a silence of the peer. Returns whether it was long enough for a pause.
+    fn note_packet(&mut self, now: Instant) -> bool {
         if let Some(silence) =
             self.last_packet.and_then(|last_packet| self.monitor.silence(last_packet, now))
         {
             self.monitor.count_silence(silence, now);
         }
-        if self.last_packet.replace(now).is_some_and(|before| now - before >= PAUSE_MIN) {
-            self.note_gap(&packet.header);
-        }
-        self.current_codec = Some(codec);
-        let packet_ms = if kind == Kind::Audio { codec.packet_ms(packet.payload) } else { None };
-        let change = self.count(&packet.header, packet_ms);
-        if !matches!(kind, Kind::Event(..)) {
-            self.reception.arrival(packet.header.timestamp, codec.clock_rate(), now);
-        }
-        Ok((kind, change))
+        self.last_packet.replace(now).is_some_and(|before| now - before >= PAUSE_MIN)
     }
 
     /// Does what `receive` does for packets that follow the last one in order and without a pause.
@@ -346,6 +421,7 @@ impl Leg {
             self.monitor.count_silence(silence, arrival);
         }
         self.last_packet = Some(arrival);
+        self.sources.note_audio(self.packet_ms, arrival);
         self.reception.add_in_order(packets, jitter);
     }
 
@@ -411,6 +487,16 @@ impl Leg {
 
     /// Returns what it takes to send RTP to the peer.
     pub(super) fn sending(
+        &mut self,
+    ) -> Result<(&LegParams, &mut Outgoing, SocketAddr), DropReason> {
+        if self.plays_tones() {
+            return Err(DropReason::PlayingKey);
+        }
+        self.sending_keys()
+    }
+
+    /// Returns the same for a key, which takes precedence.
+    pub(super) fn sending_keys(
         &mut self,
     ) -> Result<(&LegParams, &mut Outgoing, SocketAddr), DropReason> {
         let params = self.params.as_ref().ok_or(DropReason::NotConnected)?;

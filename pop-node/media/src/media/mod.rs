@@ -51,10 +51,12 @@ mod secure;
 mod sequence;
 mod shared;
 mod solicit;
+mod sources;
 mod tap;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod tones;
 mod transcode;
 mod types;
 
@@ -143,6 +145,8 @@ enum Timer {
     /// The shared port checks whether the leg still receives packets.
     Silence,
     Solicit,
+    /// The audio of a key's tones should have gone on by now.
+    Tones,
 }
 
 /// The key names a POP, and a lane of what passes between it and us.
@@ -387,6 +391,9 @@ impl Media {
             if let Some(armed) = leg.keys.as_ref().and_then(|keys| keys.armed) {
                 self.timers.remove(&(armed, id, Timer::Keys));
             }
+            if let Some(armed) = leg.tones.as_ref().and_then(|tones| tones.armed) {
+                self.timers.remove(&(armed, id, Timer::Tones));
+            }
             if let Some(silence_check) = leg.silence_check {
                 self.timers.remove(&(silence_check, id, Timer::Silence));
             }
@@ -411,6 +418,7 @@ impl Media {
                 Timer::Report => self.report(leg, now),
                 Timer::Ringback => self.play_ringback(leg, now),
                 Timer::Silence => self.check_silence(leg, now),
+                Timer::Tones => self.end_tones(leg, now),
                 Timer::Solicit => self.run_solicitation(leg, now),
             }
         }

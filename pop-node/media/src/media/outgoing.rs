@@ -1,9 +1,15 @@
 //! An RTP stream we send: one SSRC whose sequence numbers and timestamps go on without a break,
 //! whatever feeds it (relayed packets of changing sources, a transcoder, telephone events).
 //! Only another clock rate, another SRTP key or a move begins another SSRC, and for a browser nothing does.
+//!
+//! Relayed packets keep their gaps and their order, so that the receiver sees the loss and reordering before the
+//! POP. A packet that the POP leaves out makes no gap (RFC 3550 §5.1).
+
+use std::collections::VecDeque;
 
 use proto::time::Instant;
 
+use super::DropReason;
 use super::retime::{Retimer, TimedEvent};
 use super::sequence::first_of_ssrc;
 use crate::rtp::telephone_event::Event;
@@ -41,6 +47,14 @@ struct Source {
     timestamp_offset: u32,
 }
 
+/// The sequence offset that held up to a packet of the source, which those before it still need if they are late.
+#[derive(Debug, Clone, Copy)]
+struct EarlierOffset {
+    last: u16,
+    /// `None` before the source's first packet, because those numbers were sent for another.
+    offset: Option<u16>,
+}
+
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub(super) ssrc: u32,
@@ -53,6 +67,8 @@ pub(super) struct Outgoing {
     units: u32,
     sent_at: Option<Instant>,
     source: Option<Source>,
+    /// Oldest first, and no more than one for each of the last `MAX_MISORDER` packets.
+    earlier: VecDeque<EarlierOffset>,
     events: Option<Box<Retimer>>,
     pub(super) packets: u64,
     /// Totals of the current SSRC, as sender reports count them.
@@ -78,6 +94,7 @@ impl Outgoing {
             units: clock_rate / 50,
             sent_at: None,
             source: None,
+            earlier: VecDeque::new(),
             events: None,
             packets: 0,
             ssrc_packets: 0,
@@ -148,13 +165,13 @@ impl Outgoing {
         sequence: u16,
         timestamp: u32,
         now: Instant,
-    ) -> RtpPosition {
-        let (placed, newest) = self.map(feed, sequence, timestamp, now);
+    ) -> Result<RtpPosition, DropReason> {
+        let (placed, newest) = self.map(feed, sequence, timestamp, now)?;
         if newest {
             self.timestamp = placed.timestamp;
             self.sent_at = Some(now);
         }
-        placed
+        Ok(placed)
     }
 
     /// Places a telephone event packet among relayed ones; gives it in the clock it leaves by.
@@ -165,14 +182,14 @@ impl Outgoing {
         packet: TimedEvent,
         clock_rate: u32,
         now: Instant,
-    ) -> (RtpPosition, Event) {
-        let (placed, _) = self.map(feed, sequence, packet.timestamp, now);
+    ) -> Result<(RtpPosition, Event), DropReason> {
+        let (placed, _) = self.map(feed, sequence, packet.timestamp, now)?;
         if packet.clock_rate == clock_rate {
-            self.sent_at.get_or_insert(now);
-            return (placed, packet.event);
+            // The event keeps this timestamp, even if the source changes before it ends.
+            self.events.get_or_insert_default().pin(packet, placed.timestamp);
         }
         let TimedEvent { event, timestamp, .. } = self.retime(packet, clock_rate, now);
-        (RtpPosition { timestamp, ..placed }, event)
+        Ok((RtpPosition { timestamp, ..placed }, event))
     }
 
     fn map(
@@ -181,32 +198,72 @@ impl Outgoing {
         sequence: u16,
         timestamp: u32,
         now: Instant,
-    ) -> (RtpPosition, bool) {
+    ) -> Result<(RtpPosition, bool), DropReason> {
         let known = self.source.filter(|source| {
             let ahead = sequence.wrapping_sub(source.highest);
             let jump = MAX_DROPOUT..=u16::MAX - MAX_MISORDER;
             source.feed == feed && !jump.contains(&ahead)
         });
-        let mut source = known.unwrap_or_else(|| Source {
-            feed,
-            highest: sequence,
-            sequence_offset: self.sequence.wrapping_add(1).wrapping_sub(sequence),
-            timestamp_offset: self.time(now).wrapping_sub(timestamp),
-        });
-        if sequence.wrapping_sub(source.highest) < MAX_DROPOUT {
-            source.highest = sequence;
-        }
-        self.source = Some(source);
+        let source = known.unwrap_or_else(|| self.begin_source(feed, sequence, timestamp, now));
+        let newest = known.is_none() || self.advance(sequence);
+        let behind = |sequence| source.highest.wrapping_sub(sequence);
+        let earlier = self.earlier.iter().find(|it| !newest && behind(it.last) <= behind(sequence));
+        let offset = earlier.map_or(Some(source.sequence_offset), |earlier| earlier.offset);
         let placed = RtpPosition {
-            sequence: sequence.wrapping_add(source.sequence_offset),
+            sequence: sequence.wrapping_add(offset.ok_or(DropReason::Superseded)?),
             timestamp: timestamp.wrapping_add(source.timestamp_offset),
             fresh: known.is_none(),
         };
-        let newest = placed.sequence.wrapping_sub(self.sequence).cast_signed() > 0;
         if newest {
             self.sequence = placed.sequence;
         }
-        (placed, newest)
+        Ok((placed, newest))
+    }
+
+    fn begin_source(&mut self, feed: Feed, sequence: u16, timestamp: u32, now: Instant) -> Source {
+        self.earlier.clear();
+        if self.sent_at.is_some() {
+            self.earlier.push_back(EarlierOffset { last: sequence.wrapping_sub(1), offset: None });
+        }
+        let sequence_offset = self.sequence.wrapping_add(1).wrapping_sub(sequence);
+        let timestamp_offset = self.time(now).wrapping_sub(timestamp);
+        *self.source.insert(Source { feed, highest: sequence, sequence_offset, timestamp_offset })
+    }
+
+    /// Makes `sequence` the highest of the source. Returns false if it is not ahead.
+    fn advance(&mut self, sequence: u16) -> bool {
+        let is_ahead = |source: &&mut Source| {
+            (1..MAX_DROPOUT).contains(&sequence.wrapping_sub(source.highest))
+        };
+        let Some(source) = self.source.as_mut().filter(is_ahead) else { return false };
+        source.highest = sequence;
+        while self.earlier.front().is_some_and(|it| sequence.wrapping_sub(it.last) > MAX_MISORDER) {
+            self.earlier.pop_front();
+        }
+        true
+    }
+
+    /// Moves the sequence numbers of all packets that follow the source's highest.
+    fn shift(&mut self, by: i16) {
+        let Some(source) = &mut self.source else { return };
+        if self.earlier.back().is_none_or(|earlier| earlier.last != source.highest) {
+            let offset = Some(source.sequence_offset);
+            self.earlier.push_back(EarlierOffset { last: source.highest, offset });
+        }
+        source.sequence_offset = source.sequence_offset.wrapping_add_signed(by);
+        self.sequence = source.highest.wrapping_add(source.sequence_offset);
+    }
+
+    /// Closes the gap of a packet that is not sent. One that was placed, or comes late, changes nothing.
+    pub(super) fn leave_out(&mut self, feed: Feed, sequence: u16) {
+        if self.source.is_some_and(|source| source.feed == feed) && self.advance(sequence) {
+            self.shift(-1);
+        }
+    }
+
+    /// Takes the feed's next packet for the first of a new source, so that no loss until then leaves a gap.
+    pub(super) fn interrupt(&mut self, feed: Feed) {
+        self.source.take_if(|source| source.feed == feed);
     }
 
     /// Returns the offsets of sequence numbers and timestamps, if `sequence` of this feed was the newest packet.
@@ -219,9 +276,10 @@ impl Outgoing {
     /// Counts packets that were sent with those offsets. `timestamp` is the feed's, of the last one.
     pub(super) fn count_relayed(&mut self, packets: u16, bytes: u32, timestamp: u32, at: Instant) {
         let Some(source) = &mut self.source else { return };
-        source.highest = source.highest.wrapping_add(packets);
-        self.sequence = self.sequence.wrapping_add(packets);
+        let highest = source.highest.wrapping_add(packets);
         self.timestamp = timestamp.wrapping_add(source.timestamp_offset);
+        self.advance(highest);
+        self.sequence = self.sequence.wrapping_add(packets);
         self.sent_at = Some(at);
         self.packets += u64::from(packets);
         self.ssrc_packets = self.ssrc_packets.wrapping_add(packets.into());
@@ -230,7 +288,7 @@ impl Outgoing {
 
     /// Places a packet made here that lasts `units`; `first` after a pause.
     pub(super) fn generate(&mut self, units: u32, first: bool, now: Instant) -> RtpPosition {
-        let fresh = first || self.source.take().is_some() || self.sent_at.is_none();
+        let fresh = self.source.take().is_some() || first || self.sent_at.is_none();
         let timestamp =
             if fresh { self.time(now) } else { self.timestamp.wrapping_add(self.units) };
         self.sequence = self.sequence.wrapping_add(1);
@@ -248,9 +306,7 @@ impl Outgoing {
         now: Instant,
     ) -> (RtpPosition, Event) {
         self.sequence = self.sequence.wrapping_add(1);
-        if let Some(source) = &mut self.source {
-            source.sequence_offset = source.sequence_offset.wrapping_add(1);
-        }
+        self.shift(1);
         let TimedEvent { event, timestamp, .. } = self.retime(packet, clock_rate, now);
         (RtpPosition { sequence: self.sequence, timestamp, fresh: false }, event)
     }
@@ -291,20 +347,21 @@ mod tests {
     #[test]
     fn a_relayed_stream_keeps_its_spacing_and_a_new_source_continues() {
         let mut out = outgoing();
-        let first = out.relay(Feed::Rtp(1, 7), 65_534, u32::MAX - 100, at(0));
+        let first = out.relay(Feed::Rtp(1, 7), 65_534, u32::MAX - 100, at(0)).unwrap();
         assert!(first.fresh);
         for n in 1..5_u16 {
             let timestamp = (u32::MAX - 100).wrapping_add(u32::from(n) * 160);
             let sequence = 65_534_u16.wrapping_add(n);
-            let placed = out.relay(Feed::Rtp(1, 7), sequence, timestamp, at(20 * u64::from(n)));
+            let placed =
+                out.relay(Feed::Rtp(1, 7), sequence, timestamp, at(20 * u64::from(n))).unwrap();
             assert_eq!(placed.sequence, first.sequence.wrapping_add(n));
             assert_eq!(placed.timestamp, first.timestamp.wrapping_add(u32::from(n) * 160));
         }
-        let next = out.relay(Feed::Rtp(1, 8), 1, 1, at(1_080));
+        let next = out.relay(Feed::Rtp(1, 8), 1, 1, at(1_080)).unwrap();
         assert!(next.fresh);
         assert_eq!(next.sequence, first.sequence.wrapping_add(5));
         assert_eq!(next.timestamp, first.timestamp.wrapping_add(640 + 8_000));
-        let restarted = out.relay(Feed::Rtp(1, 8), 30_000, 99, at(1_081));
+        let restarted = out.relay(Feed::Rtp(1, 8), 30_000, 99, at(1_081)).unwrap();
         assert_eq!(restarted.sequence, next.sequence.wrapping_add(1));
         assert_eq!(restarted.timestamp, next.timestamp.wrapping_add(160));
     }
@@ -312,9 +369,15 @@ mod tests {
     #[test]
     fn reordered_packets_keep_their_place() {
         let mut out = outgoing();
-        let base = out.relay(Feed::Overlay(1), 10, 1_600, at(0)).sequence;
-        assert_eq!(out.relay(Feed::Overlay(1), 12, 1_920, at(40)).sequence, base.wrapping_add(2));
-        assert_eq!(out.relay(Feed::Overlay(1), 11, 1_760, at(41)).sequence, base.wrapping_add(1));
+        let base = out.relay(Feed::Overlay(1), 10, 1_600, at(0)).unwrap().sequence;
+        assert_eq!(
+            out.relay(Feed::Overlay(1), 12, 1_920, at(40)).unwrap().sequence,
+            base.wrapping_add(2)
+        );
+        assert_eq!(
+            out.relay(Feed::Overlay(1), 11, 1_760, at(41)).unwrap().sequence,
+            base.wrapping_add(1)
+        );
         assert_eq!(out.generate(160, false, at(60)).sequence, base.wrapping_add(3));
     }
 
@@ -334,6 +397,44 @@ mod tests {
     }
 
     proptest! {
+        /// Each step is a packet of the source: sent, lost, late, left out, or sent after one of our own.
+        #[test]
+        fn only_lost_packets_leave_gaps_and_no_number_is_used_twice(
+            first in any::<u16>(),
+            steps in prop::collection::vec(0..5_u8, 1..300),
+        ) {
+            let mut out = outgoing();
+            let feed = Feed::Rtp(1, 7);
+            let event = Event { code: 1, end: true, volume: 10, duration: 160 };
+            let key = TimedEvent { event, timestamp: 0, clock_rate: 8_000 };
+            let base = out.relay(feed, first, 0, at(0)).unwrap().sequence;
+            let mut next = base;
+            let mut late = Vec::new();
+            for (n, step) in (1..).zip(steps.into_iter().chain([0])) {
+                let sequence = first.wrapping_add(n);
+                if step == 3 {
+                    out.leave_out(feed, sequence);
+                    continue;
+                }
+                next = next.wrapping_add(1);
+                match step {
+                    1 => continue,
+                    2 => late.push((sequence, next)),
+                    _ => prop_assert_eq!(out.relay(feed, sequence, 0, at(0)).unwrap().sequence, next),
+                }
+                if step == 4 {
+                    next = next.wrapping_add(1);
+                    prop_assert_eq!(out.generate_event(key, 8_000, at(0)).0.sequence, next);
+                }
+                if step == 0 {
+                    for (earlier, place) in late.drain(..).filter(|it| sequence.wrapping_sub(it.0) < 100) {
+                        prop_assert_eq!(out.relay(feed, earlier, 0, at(0)).unwrap().sequence, place);
+                    }
+                }
+                prop_assert!(out.earlier.len() <= 101);
+            }
+        }
+
             #[test]
             fn each_new_source_begins_right_after_what_was_sent(
                 steps in prop::collection::vec((0..3_u32, any::<u16>(), any::<u32>(), any::<bool>()), 1..100),
@@ -343,7 +444,9 @@ mod tests {
                     let before = out.sequence;
     let now = at(n as u64 * 20);
                     let placed = if relayed {
-                        out.relay(Feed::Rtp(1, ssrc), sequence, timestamp, now)
+                        // One from before its source's first has no place.
+                        let Ok(placed) = out.relay(Feed::Rtp(1, ssrc), sequence, timestamp, now) else { continue };
+                        placed
                     } else {
                         out.generate(160, false, now)
                     };

@@ -6,7 +6,6 @@ use proto::id::LegId;
 use proto::time::Instant;
 
 use super::leg::FarEnd;
-use super::outgoing::Feed;
 use super::relay::{Arrival, InPlace, depart};
 use super::tap::TappedPacket;
 use super::{DropReason, LegParams, Media, Verdict};
@@ -96,7 +95,9 @@ impl Media {
                     is_copy: true,
                     ..arrival
                 };
-                self.tap_block(id, arrival, audio, now);
+                let silence = self.detect_tones(id, arrival, audio, now);
+                let audio = silence.as_deref().unwrap_or(audio);
+                self.tap_inbound(id, arrival, audio, now);
                 // The newest block is played regardless.
                 match self.recover(id, arrival, audio, now) {
                     Ok(()) => self.count_repair(id),
@@ -107,32 +108,10 @@ impl Media {
         if newest.range.is_empty() {
             return Ok(Verdict::Consumed);
         }
-        self.tap_block(id, arrival, bytes.get(newest.range.clone()).unwrap_or_default(), now);
         let part = payload.start + newest.range.start..payload.start + newest.range.end;
         let payload = payload.start..payload.start + part.len();
         received.keep(payload.start, part);
-        let leg = self.legs.get(&id).ok_or(DropReason::UnknownLeg)?;
-        match &leg.far {
-            None => {
-                let audio = received.packet().get(payload).unwrap_or_default();
-                self.receive_probe(id, arrival, audio, now)
-            }
-            Some(FarEnd::Leg(to)) => {
-                self.relay_to_leg(id, *to, arrival, InPlace { received, payload }, now)
-            }
-            Some(FarEnd::Stream(_)) => {
-                let audio = received.packet().get(payload).unwrap_or_default();
-                self.relay_to_stream(id, arrival, audio, now)?;
-                Ok(Verdict::Consumed)
-            }
-        }
-    }
-
-    fn tap_block(&mut self, id: LegId, arrival: Arrival, audio: &[u8], now: Instant) {
-        if let Arrival { feed: Feed::Rtp(_, ssrc), marker, sequence, timestamp, .. } = arrival {
-            let header = Header { marker, payload_type: 0, sequence, timestamp, ssrc };
-            self.tap(TappedPacket::inbound(id, header, arrival.codec, audio), now);
-        }
+        self.forward(id, arrival, InPlace { received, payload }, now)
     }
 
     fn count_repair(&mut self, id: LegId) {
@@ -157,7 +136,7 @@ impl Media {
             Some(FarEnd::Leg(to)) => *to,
         };
         let far = self.legs.get_mut(&to).ok_or(DropReason::NotConnected)?;
-        if !far.relays(arrival.codec) || arrival.is_noisy {
+        if !far.relays(arrival, audio) {
             return self.bridge_to_leg(id, to, arrival, audio, now);
         }
         let (params, outgoing, dst) = far.sending()?;

@@ -38,9 +38,32 @@ pub(super) struct Arrival {
     pub(super) is_copy: bool,
     /// Its noise is to be suppressed: it is not relayed as it is.
     pub(super) is_noisy: bool,
+    /// It is an event that has no sequence number among the audio.
+    pub(super) is_separate: bool,
 }
 
 impl Arrival {
+    pub(super) const fn new(
+        feed: Feed,
+        kind: Kind,
+        sequence: u16,
+        timestamp: u32,
+        codec: Codec,
+    ) -> Self {
+        Self {
+            feed,
+            kind,
+            sequence,
+            timestamp,
+            marker: false,
+            codec,
+            has_copies: false,
+            is_copy: false,
+            is_noisy: false,
+            is_separate: false,
+        }
+    }
+
     fn event(&self) -> Option<TimedEvent> {
         let Kind::Event(event, clock_rate) = self.kind else { return None };
         Some(TimedEvent { event, timestamp: self.timestamp, clock_rate })
@@ -51,6 +74,24 @@ impl Arrival {
 pub(super) struct InPlace<'a> {
     pub(super) received: Received<'a>,
     pub(super) payload: std::ops::Range<usize>,
+}
+
+impl InPlace<'_> {
+    pub(super) fn payload(&self) -> &[u8] {
+        self.received.packet().get(self.payload.clone()).unwrap_or_default()
+    }
+
+    /// Replaces the payload, unless the new one is longer.
+    fn replace(&mut self, payload: &[u8]) {
+        let part = self.payload.start..self.payload.start + payload.len();
+        if let Some(room) = self.received.packet_mut().get_mut(part.clone())
+            && part.end <= self.payload.end
+        {
+            room.copy_from_slice(payload);
+            self.received.keep(part.start, part.clone());
+            self.payload = part;
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -132,56 +173,103 @@ impl Media {
         let packet = received.packet();
         let parsed = Packet::parse(packet).map_err(|_| DropReason::MalformedRtp)?;
         let header = parsed.header;
-        let (kind, change) = leg.receive(id, source, &parsed, &mut self.events, now)?;
+        let feed = Feed::Rtp(leg.connection, header.ssrc);
+        let admitted = match leg.admit(id, source, &parsed, &mut self.events, now) {
+            Ok(admitted) => admitted,
+            Err(reason) => {
+                let is_peer = match reason {
+                    DropReason::NotReceiving => leg.latch.may_be_at(source.ip()),
+                    _ => leg.latch.current() == Some(source),
+                };
+                if is_peer {
+                    leg.reception.ignore(header.ssrc, header.sequence);
+                    self.leave_out(id, feed, header.sequence, Some(reason));
+                }
+                return Err(reason);
+            }
+        };
+        let is_separate = leg.reception.is_other(header.ssrc, header.sequence);
+        let borrowed = (!is_separate).then(|| leg.sources.take_borrowed(&header, &leg.reception));
+        let borrowed = borrowed.into_iter().flatten();
+        borrowed.clone().for_each(|sequence| leg.reception.ignore(header.ssrc, sequence));
+        let (arrival, change) = leg.receive(id, &parsed, admitted, &mut self.events, now)?;
         if let Some(change) = change {
             self.counters.change(change);
         }
-        let arrival = Arrival {
-            feed: Feed::Rtp(leg.connection, header.ssrc),
-            kind,
-            sequence: header.sequence,
-            timestamp: header.timestamp,
-            marker: header.marker,
-            codec: leg.codec().ok_or(DropReason::NotConnected)?,
-            has_copies: matches!(kind, Kind::Redundant(_)),
-            is_copy: false,
-            is_noisy: leg.params.as_ref().is_some_and(|params| params.suppress_noise),
-        };
-        if let Kind::Redundant(missing) = kind {
-            let arrival = Arrival { kind: Kind::Audio, ..arrival };
-            let payload = parsed.payload_range(packet);
-            return self.receive_redundant(
-                id,
-                arrival,
-                missing,
-                InPlace { received, payload },
-                now,
-            );
-        }
-        if self.taps.are_used() && kind == Kind::Audio {
-            let passing = TappedPacket::inbound(id, header, arrival.codec, parsed.payload);
-            self.taps.copy(passing, &mut self.lanes, &mut self.counters, now);
-        }
-        if header.sequence % METERED == 0 && kind == Kind::Audio && leg.inward.transcoder.is_none()
-        {
-            leg.monitor.sample(arrival.codec, parsed.payload, now);
-        }
-        match &leg.far {
-            None => self.receive_probe(id, arrival, parsed.payload, now),
-            Some(FarEnd::Leg(to)) => {
-                let to = *to;
-                let payload = parsed.payload_range(packet);
-                self.relay_to_leg(id, to, arrival, InPlace { received, payload }, now)
+        borrowed.for_each(|sequence| self.leave_out(id, feed, sequence, None));
+        let packet = InPlace { payload: parsed.payload_range(packet), received };
+        let verdict = match arrival.kind {
+            Kind::Redundant(missing) => {
+                let arrival = Arrival { kind: Kind::Audio, ..arrival };
+                self.receive_redundant(id, arrival, missing, packet, now)
             }
+            _ => self.forward(id, arrival, packet, now),
+        };
+        if !arrival.is_separate && (verdict.is_err() || arrival.kind != Kind::Audio) {
+            self.leave_out(id, feed, header.sequence, verdict.err());
+        }
+        verdict
+    }
+
+    /// Closes the gap in the far side's stream, unless the packet of leg `id` has its place there.
+    fn leave_out(&mut self, id: LegId, feed: Feed, sequence: u16, reason: Option<DropReason>) {
+        match self.legs.get_mut(&id).and_then(|leg| leg.far.as_mut()) {
+            Some(FarEnd::Stream(end)) => close_gap(&mut end.outgoing, feed, sequence, reason),
+            Some(&mut FarEnd::Leg(to)) => {
+                if let Some(far) = self.legs.get_mut(&to) {
+                    close_gap(&mut far.outgoing, feed, sequence, reason);
+                }
+            }
+            None => {}
+        }
+    }
+
+    /// Passes a packet of a leg's peer to the leg's taps and its far side.
+    pub(super) fn forward(
+        &mut self,
+        id: LegId,
+        arrival: Arrival,
+        mut packet: InPlace<'_>,
+        now: Instant,
+    ) -> Result<Verdict, DropReason> {
+        let mut leg = self.legs.get_mut(&id).ok_or(DropReason::UnknownLeg)?;
+        let is_audio = arrival.kind == Kind::Audio;
+        if is_audio && arrival.sequence.is_multiple_of(METERED) && leg.inward.transcoder.is_none() {
+            leg.monitor.sample(arrival.codec, packet.payload(), now);
+        }
+        if let Some(tones) = &mut leg.tones {
+            if arrival.event().is_some_and(|event| tones.is_double(event, now)) {
+                return Err(DropReason::DuplicateKey);
+            }
+            if is_audio && let Some(silence) = self.detect_tones(id, arrival, packet.payload(), now)
+            {
+                packet.replace(&silence);
+            }
+            leg = self.legs.get_mut(&id).ok_or(DropReason::UnknownLeg)?;
+        }
+        if self.taps.are_used() && is_audio {
+            self.tap_inbound(id, arrival, packet.payload(), now);
+            leg = self.legs.get_mut(&id).ok_or(DropReason::UnknownLeg)?;
+        }
+        match leg.far {
+            None => self.receive_probe(id, arrival, packet.payload(), now),
+            Some(FarEnd::Leg(to)) => self.relay_to_leg(id, to, arrival, packet, now),
             Some(FarEnd::Stream(_)) => {
-                self.relay_to_stream(id, arrival, parsed.payload, now)?;
+                self.relay_to_stream(id, arrival, packet.payload(), now)?;
                 Ok(Verdict::Consumed)
             }
         }
     }
 
+    pub(super) fn tap_inbound(&mut self, id: LegId, arrival: Arrival, audio: &[u8], now: Instant) {
+        if let Arrival { feed: Feed::Rtp(_, ssrc), marker, sequence, timestamp, .. } = arrival {
+            let header = Header { marker, payload_type: 0, sequence, timestamp, ssrc };
+            self.tap(TappedPacket::inbound(id, header, arrival.codec, audio), now);
+        }
+    }
+
     /// Passes a packet from a leg to another leg: in place if relayed.
-    pub(super) fn relay_to_leg(
+    fn relay_to_leg(
         &mut self,
         from: LegId,
         to: LegId,
@@ -195,7 +283,8 @@ impl Media {
             return Ok(Verdict::Consumed);
         }
         let far = self.legs.get_mut(&to).ok_or(DropReason::NotConnected)?;
-        let same_codec = far.relays(arrival.codec) && !arrival.is_noisy;
+        let same_codec =
+            far.relays(arrival, received.packet().get(payload.clone()).unwrap_or_default());
         let (params, outgoing, dst) = far.sending()?;
         let audio = arrival.kind == Kind::Audio;
         if arrival.kind.is_bridged() && !same_codec {
@@ -264,7 +353,7 @@ impl Media {
             return pushed;
         }
         let clock_rate = end.stream.codec.clock_rate();
-        let departure = place(&mut end.outgoing, arrival, clock_rate, same_codec, now);
+        let departure = place(&mut end.outgoing, arrival, clock_rate, same_codec, now)?;
         let frame = Frame {
             stream: end.stream.send,
             sequence: departure.placed.sequence,
@@ -298,7 +387,7 @@ impl Media {
         let Some(&id) = self.streams.get(&frame.stream) else {
             return self.taps.receive(peer, frame);
         };
-        let mut leg = self.legs.get_mut(&id).ok_or(DropReason::UnknownStream)?;
+        let leg = self.legs.get_mut(&id).ok_or(DropReason::UnknownStream)?;
         let Some(FarEnd::Stream(end)) = &mut leg.far else {
             return Err(DropReason::UnknownStream);
         };
@@ -307,44 +396,52 @@ impl Media {
         }
         let codec = end.stream.codec;
         end.last_packet = now;
-
-        let arrival = Arrival {
-            feed: Feed::Overlay(leg.connection),
-            kind: match frame.kind {
-                FrameKind::Audio => Kind::Audio,
-                FrameKind::TelephoneEvent => Kind::Event(
-                    Event::decode(frame.payload).ok_or(DropReason::MalformedDatagram)?,
-                    codec.clock_rate(),
-                ),
-                FrameKind::ComfortNoise => Kind::Noise,
-                FrameKind::Fax => return self.send_fax(id, frame.payload),
-            },
-            sequence: frame.sequence,
-            timestamp: frame.timestamp,
-            marker: frame.marker,
-            codec,
-            has_copies: false,
-            is_copy: false,
-            is_noisy: false,
+        let kind = match frame.kind {
+            FrameKind::Audio => Kind::Audio,
+            FrameKind::TelephoneEvent => Kind::Event(
+                Event::decode(frame.payload).ok_or(DropReason::MalformedDatagram)?,
+                codec.clock_rate(),
+            ),
+            FrameKind::ComfortNoise => Kind::Noise,
+            FrameKind::Fax => return self.send_fax(id, frame.payload),
         };
         end.reception.packet(0, frame.sequence);
         if frame.kind != FrameKind::TelephoneEvent {
             end.reception.arrival(frame.timestamp, codec.clock_rate(), now);
         }
-        if let Some(event) = arrival.event() {
-            if self.divert_event(id, event, now)? {
-                return Ok(());
-            }
-            leg = self.legs.get_mut(&id).ok_or(DropReason::UnknownStream)?;
+        let feed = Feed::Overlay(leg.connection);
+        let arrival = Arrival::new(feed, kind, frame.sequence, frame.timestamp, codec);
+        let sent =
+            self.relay_frame(id, Arrival { marker: frame.marker, ..arrival }, frame.payload, now);
+        if (sent.is_err() || kind != Kind::Audio)
+            && let Some(leg) = self.legs.get_mut(&id)
+        {
+            close_gap(&mut leg.outgoing, feed, frame.sequence, sent.err());
         }
-        let same_codec = leg.relays(codec);
+        sent
+    }
+
+    /// Passes a frame from another POP to the peer of a leg.
+    fn relay_frame(
+        &mut self,
+        id: LegId,
+        arrival: Arrival,
+        payload: &[u8],
+        now: Instant,
+    ) -> Result<(), DropReason> {
+        if let Some(event) = arrival.event()
+            && self.divert_event(id, event, now)?
+        {
+            return Ok(());
+        }
+        let leg = self.legs.get_mut(&id).ok_or(DropReason::UnknownStream)?;
+        let same_codec = leg.relays(arrival, payload);
         let (params, outgoing, dst) = leg.sending()?;
         if arrival.kind.is_bridged() && !same_codec {
             let mut bridge = leg.outward.transcoder.take();
             let params = leg.params.as_ref().ok_or(DropReason::NotConnected)?;
             let effort = self.complexity.into();
-            let pushed =
-                bridge_push(&mut bridge, arrival, &params.codec, effort, frame.payload, now);
+            let pushed = bridge_push(&mut bridge, arrival, &params.codec, effort, payload, now);
             if let Some(FarEnd::Stream(end)) = &mut leg.far {
                 end.monitor.late += too_late(pushed, arrival);
             }
@@ -352,7 +449,7 @@ impl Media {
             return pushed;
         }
         let (payload_type, departure) = depart(params, outgoing, arrival, same_codec, now)?;
-        let payload = departure.payload(frame.payload);
+        let payload = departure.payload(payload);
         let header = Header {
             marker: departure.marker,
             payload_type,
@@ -362,7 +459,7 @@ impl Media {
         };
         self.send_rtp(id, dst, header, payload)?;
         if arrival.kind == Kind::Audio {
-            self.tap(TappedPacket::outbound(id, header, codec, payload), now);
+            self.tap(TappedPacket::outbound(id, header, arrival.codec, payload), now);
             self.drop_bridge(id, Side::Outward);
         }
         Ok(())
@@ -401,6 +498,16 @@ impl Media {
     }
 }
 
+/// Keeps a packet that was not sent from looking lost. On hold, nor do those that really are lost meanwhile.
+fn close_gap(outgoing: &mut Outgoing, feed: Feed, sequence: u16, reason: Option<DropReason>) {
+    match reason {
+        Some(DropReason::NotReceiving | DropReason::NotSending | DropReason::NoRemote) => {
+            outgoing.interrupt(feed);
+        }
+        _ => outgoing.leave_out(feed, sequence),
+    }
+}
+
 /// Returns the payload type and place of a packet that leaves by a leg.
 pub(super) fn depart(
     params: &LegParams,
@@ -419,7 +526,7 @@ pub(super) fn depart(
             (event.payload_type, event.clock_rate)
         }
     };
-    Ok((payload_type, place(outgoing, arrival, clock_rate, same_codec, now)))
+    Ok((payload_type, place(outgoing, arrival, clock_rate, same_codec, now)?))
 }
 
 fn place(
@@ -428,18 +535,18 @@ fn place(
     clock_rate: u32,
     same_codec: bool,
     now: Instant,
-) -> Departure {
+) -> Result<Departure, DropReason> {
     let Arrival { feed, sequence, timestamp, .. } = arrival;
     let Some(packet) = arrival.event() else {
         outgoing.set_clock_rate(clock_rate);
-        let placed = outgoing.relay(feed, sequence, timestamp, now);
-        return Departure { placed, marker: arrival.marker || placed.fresh, event: None };
+        let placed = outgoing.relay(feed, sequence, timestamp, now)?;
+        return Ok(Departure { placed, marker: arrival.marker || placed.fresh, event: None });
     };
-    let (placed, event) = if same_codec {
-        outgoing.relay_event(feed, sequence, packet, clock_rate, now)
+    let (placed, event) = if same_codec && !arrival.is_separate {
+        outgoing.relay_event(feed, sequence, packet, clock_rate, now)?
     } else {
         outgoing.generate_event(packet, clock_rate, now)
     };
     let event = (event != packet.event).then(|| event.encode());
-    Departure { placed, marker: arrival.marker, event }
+    Ok(Departure { placed, marker: arrival.marker, event })
 }

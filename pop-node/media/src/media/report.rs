@@ -77,7 +77,9 @@ impl Media {
             }
         };
         let packets = rtcp::parse(packet).map_err(|_| DropReason::MalformedRtcp)?;
-        leg.feedback.address = Some(source);
+        if !leg.latch.is_late_report(source, now) {
+            leg.feedback.address = Some(source);
+        }
         let mut lost = None;
         for packet in packets {
             let ours = leg.outgoing.ssrc;

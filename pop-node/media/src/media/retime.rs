@@ -51,6 +51,13 @@ pub(super) struct Retimer {
 }
 
 impl Retimer {
+    /// Gives the event of a packet this outgoing timestamp, unless it has one.
+    pub(super) fn pin(&mut self, packet: TimedEvent, timestamp: u32) {
+        if !self.current.iter().chain(&self.previous).any(|known| known.has(packet)) {
+            self.previous = self.current.replace(ActiveEvent::new(packet, timestamp));
+        }
+    }
+
     /// Returns the packet in a stream with this clock, whose timestamp is `time` now.
     pub(super) fn retime(&mut self, packet: TimedEvent, clock_rate: u32, time: u32) -> TimedEvent {
         let mut known = self.current.iter_mut().chain(&mut self.previous);
@@ -62,17 +69,21 @@ impl Retimer {
         let passing = passing.unwrap_or_else(|| {
             let end = self.previous.map_or(time, ActiveEvent::end);
             let is_ahead = end.wrapping_sub(time) <= clock_rate.saturating_mul(AHEAD_SECONDS_MAX);
-            ActiveEvent {
-                incoming: Segment { timestamp: packet.timestamp, before: 0 },
-                outgoing: Segment { timestamp: if is_ahead { end } else { time }, before: 0 },
-                last: packet.event,
-            }
+            ActiveEvent::new(packet, if is_ahead { end } else { time })
         });
         self.current.insert(passing).pass(packet, clock_rate)
     }
 }
 
 impl ActiveEvent {
+    const fn new(packet: TimedEvent, timestamp: u32) -> Self {
+        Self {
+            incoming: Segment { timestamp: packet.timestamp, before: 0 },
+            outgoing: Segment { timestamp, before: 0 },
+            last: packet.event,
+        }
+    }
+
     fn has(&self, packet: TimedEvent) -> bool {
         self.incoming.timestamp == packet.timestamp && self.last.code == packet.event.code
     }

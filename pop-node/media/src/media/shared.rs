@@ -71,6 +71,7 @@ impl Media {
     fn note_source(&mut self, id: LegId, source: SocketAddr, ssrc: u32, now: Instant) {
         let Some(leg) = self.legs.get_mut(&id) else { return };
         let taken = leg.latch.current() == Some(source)
+            && leg.latch.is_locked()
             && leg.reception.source().is_some_and(|(received, _)| received == ssrc);
         if taken {
             self.demux.note_source(id, (source, ssrc), now);

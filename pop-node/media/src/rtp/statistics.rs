@@ -134,12 +134,14 @@ struct Source {
     base: u16,
     highest: u16,
     cycles: u32,
+    /// Packets that came but were of no use, which are not expected either.
+    ignored: u64,
 }
 
 impl Source {
     fn expected(self) -> u64 {
         let extended = u64::from(self.cycles) << 16 | u64::from(self.highest);
-        (extended + 1).saturating_sub(u64::from(self.base))
+        (extended + 1).saturating_sub(u64::from(self.base) + self.ignored)
     }
 }
 
@@ -147,11 +149,27 @@ impl Reception {
     /// Returns whether a packet is valid. One far from the rest of its source is a stray, unless it follows
     /// another such packet, in which case the source has restarted (RFC 3550 A.1).
     pub fn admit(&mut self, ssrc: u32, sequence: u16) -> bool {
-        let jump = MAX_DROPOUT..=u16::MAX - MAX_MISORDER;
-        let jumps = self.source.is_some_and(|source| {
-            source.ssrc == ssrc && jump.contains(&sequence.wrapping_sub(source.highest))
-        });
+        let jumps = self.source.is_some_and(|it| it.ssrc == ssrc) && self.is_other(ssrc, sequence);
         !jumps || self.after_jump.replace(sequence.wrapping_add(1)) == Some(sequence)
+    }
+
+    /// Returns whether there is a source, and the packet does not continue it.
+    pub fn is_other(&self, ssrc: u32, sequence: u16) -> bool {
+        let jump = MAX_DROPOUT..=u16::MAX - MAX_MISORDER;
+        self.source.is_some_and(|source| {
+            source.ssrc != ssrc || jump.contains(&sequence.wrapping_sub(source.highest))
+        })
+    }
+
+    /// Notes a packet that counts neither as received nor as lost.
+    pub fn ignore(&mut self, ssrc: u32, sequence: u16) {
+        if let Some(source) = self.source.as_mut().filter(|source| source.ssrc == ssrc)
+            && (1..MAX_DROPOUT).contains(&sequence.wrapping_sub(source.highest))
+        {
+            source.cycles += u32::from(sequence < source.highest);
+            source.highest = sequence;
+            source.ignored += 1;
+        }
     }
 
     /// A packet arrived. Returns true if it continues the source, false if the source is new or restarted.
@@ -178,7 +196,8 @@ impl Reception {
             }
         }
         self.expected_before = self.expected();
-        self.source = Some(Source { ssrc, base: sequence, highest: sequence, cycles: 0 });
+        self.source =
+            Some(Source { ssrc, base: sequence, highest: sequence, cycles: 0, ignored: 0 });
         self.transit = None;
         self.run = 0;
         self.least = None;

@@ -101,7 +101,8 @@ impl Calls<'_> {
 
         let fix = format!(
             "Make the peer list telephone-event in its SDP and use that payload type, or use SIP \
-             INFO: meshctl trunks set {id} media.dtmf=info"
+             INFO: meshctl trunks set {id} media.dtmf=info. If the peer knows only tones, set \
+             media.dtmf=auto media.inband_dtmf=true"
         );
         let finding = Finding::new("dtmf_lost", "DTMF digits are dropped.", &fix);
         found.extend(self.if_frequent(Symptom::KeysLost, 1, finding));

@@ -206,6 +206,28 @@ fn keys_of_info_go_the_way_that_the_other_peer_takes() {
 }
 
 #[test]
+fn a_trunk_of_tones_has_them_detected_and_played_also_after_a_failover() {
+    let tones = |trunk: &mut _| proto::profile::set(trunk, "media.inband_dtmf=true").unwrap();
+    let modes = |leg: &LegParams| (leg.detect_tones, leg.keys_as_tones, leg.keys_by_info);
+    let world = &mut world_with("carol", &tones);
+    expect(world, &call("pcmu,dtmf", "pcmu"), &["-> alice: 200…DTMF"]);
+    for story in
+        ["carol reinvites pcmu\ncarol acks", "dies sin1\nwait 1s\nlost sin1\ncarol answers pcmu"]
+    {
+        expect(world, &format!("{story}\nalice presses 5"), &["media: play key 5"]);
+        let legs = world.legs.values().map(|(_, leg)| leg);
+        let mut of_carol = legs.filter(|leg| leg.telephone_event.is_none()).peekable();
+        assert!(of_carol.peek().is_some() && of_carol.all(|leg| modes(leg) == (true, true, false)));
+    }
+    // A callee that takes no keys gets the tones as they are.
+    for (answer, is_detected) in [("pcmu,dtmf", true), ("pcmu", false)] {
+        let world = &mut world_with("alice", &tones);
+        expect(world, &call("pcmu", answer), &["-> carol: INVITE…DTMF"]);
+        assert_eq!(leg_at(world, "fra1").detect_tones, is_detected);
+    }
+}
+
+#[test]
 fn a_caller_may_send_events_to_a_trunk_of_info() {
     let world =
         &mut world_with("carol", &|trunk| proto::profile::set(trunk, "media.dtmf=info").unwrap());

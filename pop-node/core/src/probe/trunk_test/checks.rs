@@ -58,6 +58,7 @@ pub(super) struct Observations {
     contact: Option<IpAddr>,
     taken: Vec<Codec>,
     has_keys: bool,
+    has_tones: bool,
 }
 
 impl Observations {
@@ -90,6 +91,7 @@ impl Observations {
         if let Some(remote) = &leg.media.remote {
             self.taken = remote.codecs.iter().map(|format| format.codec).collect();
             self.has_keys = !remote.telephone_events.is_empty();
+            self.has_tones = leg.media.treatment.inband_dtmf;
             if std::mem::replace(&mut self.media_described, remote.rtp) != remote.rtp {
                 self.media_source = None;
             }
@@ -179,9 +181,11 @@ impl TestReport {
         let found = (!taken.is_empty()).then(|| format!("of {offered} it accepts {taken}"))?;
         Some(if self.observed.has_keys {
             (Grade::Ok, found + ", and DTMF as telephone events")
+        } else if self.observed.has_tones {
+            (Grade::Ok, found + ", and DTMF is taken to be tones")
         } else {
-            let lack =
-                ", but no telephone events, so DTMF may not arrive: enable RFC 4733 on the peer";
+            let lack = ", but no telephone events, so DTMF may not arrive: enable RFC 4733 on the \
+                peer, or set media.inband_dtmf=true if it knows only tones";
             (Grade::Warning, found + lack)
         })
     }

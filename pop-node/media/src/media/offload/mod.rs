@@ -139,6 +139,14 @@ impl Media {
         Received { buffer, length }: Received<'_>,
         now: Instant,
     ) -> Verdict {
+        // The kernel does not stop at another SSRC, whose packet may change the flow's offsets.
+        let ssrc = Header::read(buffer.get(..length).unwrap_or_default()).map(|it| it.0.ssrc);
+        let active = self.legs.get(&id).and_then(|leg| leg.offload.active.as_ref());
+        if active
+            .is_some_and(|it| it.id.source == source && ssrc.is_ok_and(|ssrc| ssrc != it.id.ssrc))
+        {
+            self.end_flow(id);
+        }
         self.collect_flow(id);
         let state = |leg: &Leg| (leg.reception.received(), leg.latch.current());
         let leg = self.legs.get(&id);
@@ -155,7 +163,9 @@ impl Media {
         }
         let sent = buffer.get(..length).and_then(|bytes| Packet::parse(bytes).ok());
         let flow = match (verdict, candidate, sent) {
-            (Verdict::Forward { leg: to, .. }, Some(candidate), Some(sent)) => {
+            (Verdict::Forward { leg: to, .. }, Some(candidate), Some(sent))
+                if after.1 == Some(source) =>
+            {
                 self.plan_flow(id, to, candidate, sent.header, now).map(|flow| (flow, to))
             }
             _ => None,
@@ -188,6 +198,7 @@ impl Media {
         self.is_joined(id, to).then_some(())?;
         let is_busy = self.taps.has(id)
             || self.taps.has(to)
+            || leg.tones.is_some()
             || self.ringbacks.contains_key(&to)
             || self.probes.contains_key(&to)
             || far.keys.as_ref().is_some_and(|keys| keys.armed.is_some());

@@ -1,7 +1,7 @@
 //! Bad input, one kind after the other, while another call goes on: each has its counter and its
 //! effect, and the other call hears nothing of it.
 
-use ExpectedCounter::{Changed, Dropped};
+use ExpectedCounter::{Changed, Dropped, Replaced};
 
 use super::*;
 use crate::rtp::rtcp;
@@ -10,6 +10,8 @@ use crate::rtp::rtcp;
 enum ExpectedCounter {
     Changed(StreamChange, u64),
     Dropped(DropReason, u64),
+    /// The SSRC changed once, and so many packets of the earlier one came after that.
+    Replaced(u64),
 }
 
 struct Case {
@@ -62,8 +64,8 @@ const CASES: &[Case] = &[
             from_peer((0..6).map(|n| packet(Header { ssrc: 77 + n % 2, ..header(0, n) }, &VOICE)))
         },
         on_rtcp: false,
-        counted: Changed(StreamChange::Ssrc, 5),
-        heard: 6,
+        counted: Replaced(2),
+        heard: 4,
     },
     Case {
         name: "jumps of the sequence number",
@@ -273,6 +275,7 @@ fn suffer(case: &Case, shared: bool) {
     for reason in DropReason::ALL.iter().filter(|_| !(shared && case.on_rtcp)) {
         let times = match case.counted {
             Dropped(counted, times) if counted == *reason => times,
+            Replaced(times) if *reason == DropReason::Superseded => times,
             _ => 0,
         };
         assert_eq!(media.counters().dropped(*reason), times, "{}: {reason:?}", case.name);
@@ -280,6 +283,7 @@ fn suffer(case: &Case, shared: bool) {
     for change in StreamChange::ALL {
         let times = match case.counted {
             Changed(counted, times) if counted == change => times,
+            Replaced(_) if change == StreamChange::Ssrc => 1,
             _ => 0,
         };
         assert_eq!(media.counters().changes(change), times, "{}: {change:?}", case.name);

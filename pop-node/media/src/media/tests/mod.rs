@@ -2,6 +2,7 @@
 //! (`report`), and random input (`random`).
 
 mod browser;
+mod call;
 mod codecs;
 mod fax;
 mod hostile;
@@ -9,6 +10,7 @@ mod keys;
 mod loss;
 mod low_bandwidth;
 mod mesh;
+mod moves;
 mod noise;
 mod offload;
 mod pauses;
@@ -21,6 +23,8 @@ mod routes;
 mod secure;
 mod shared;
 mod solicit;
+mod streams;
+mod tones;
 
 use std::net::SocketAddr;
 

@@ -73,6 +73,11 @@ enum Step {
     /// The peer's next packet has an earlier sequence number.
     Late(usize, u16),
     Event(usize),
+    /// An event, or audio, of another SSRC comes between the peer's packets.
+    OtherStream(usize, bool),
+    UnknownType(usize),
+    /// The peer's SDP names its other port, while it goes on sending from where it does.
+    NewSdp(usize),
     Noise(usize),
     Extension(usize),
     Stranger(usize),
@@ -124,6 +129,9 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (peer(), prop_oneof![1..4_u16, any::<u16>()]).prop_map(|(a, n)| Step::Lose(a, n)),
         2 => (peer(), 1..5_u16).prop_map(|(a, n)| Step::Late(a, n)),
         1 => peer().prop_map(Step::Event),
+        2 => (peer(), any::<bool>()).prop_map(|(a, is_event)| Step::OtherStream(a, is_event)),
+        1 => peer().prop_map(Step::UnknownType),
+        1 => peer().prop_map(Step::NewSdp),
         1 => peer().prop_map(Step::Noise),
         1 => peer().prop_map(Step::Extension),
         1 => peer().prop_map(Step::Stranger),
@@ -272,6 +280,22 @@ impl Scene {
                 bytes[1] = EVENT.payload_type;
                 bytes.splice(12.., [7, 10, 0, 160]);
             }),
+            Step::OtherStream(peer, is_event) => {
+                let mut other = self.peers[peer];
+                other.header.ssrc ^= 0x200;
+                let mut bytes = other.next();
+                if is_event {
+                    bytes[1] = EVENT.payload_type;
+                    bytes.splice(12.., [7, 10, 0, 160]);
+                }
+                self.deliver(peer, other.port, bytes);
+            }
+            Step::UnknownType(peer) => self.send_changed(peer, |bytes| bytes[1] = 20),
+            Step::NewSdp(peer) => {
+                let params = agreed(&CODECS, self.peers[peer].port ^ 0x100);
+                let command = MediaCommand::SetLeg { leg: LegId(peer as u64 + 1), params };
+                self.media.handle_command(&command, self.now);
+            }
             Step::Noise(peer) => self.send_changed(peer, |bytes| {
                 bytes[1] = 13;
                 bytes.splice(12.., [60]);
@@ -349,4 +373,14 @@ fn a_stream_that_the_kernel_cannot_relay_is_rarely_offered_to_it() {
     assert_eq!((counters.rtp_sent, counters.kernel_relayed), (1_600, 0));
     assert_eq!(counters.kernel_suspensions, 4);
     assert!(counters.kernel_stops(StopCause::Route) <= 64);
+}
+
+#[test]
+fn the_kernel_gets_no_audio_in_which_tones_are_detected() {
+    let mut scene = Scene::new(true, false);
+    let params = LegParams { detect_tones: true, ..agreed(&CODECS, 10) };
+    scene.run(&Step::Command(MediaCommand::SetLeg { leg: LegId(1), params }));
+    scene.run(&Step::Talk(10));
+    let active = scene.kernel.0.lock().unwrap().active.clone();
+    assert_eq!(Vec::from_iter(active.values().map(|flow| flow.source)), [address(20)]);
 }
