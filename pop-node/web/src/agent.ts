@@ -63,7 +63,7 @@ const isAnswered = (item: Item) => ["active", "held", "recovering"].includes(ite
 /** An agent's status and items. Fires `change`, and `message` for other types of messages. */
 export class Agent extends EventTarget {
   readonly login: Login;
-  readonly phone: Phone | undefined;
+  phone: Phone | undefined;
   autoAnswer: boolean;
   isConnected = false;
   /** The router's last message about this agent. */
@@ -107,6 +107,13 @@ export class Agent extends EventTarget {
     this.login.addEventListener("change", () => this.#sendToken(), { signal });
     everyTick(signal, (elapsedMs) => this.#handleTick(elapsedMs));
     this.#connection.start(signal);
+  }
+
+  /** Adds a phone to an agent that was created without one. It keeps its own token. */
+  attachPhone(phone: Phone): void {
+    if (this.phone) throw new VoxmeshError("busy", "The agent has a phone already.");
+    this.phone = phone;
+    phone.addEventListener("change", () => this.#update(), { signal: this.#closing.signal });
   }
 
   /** Returns the router's time in Unix milliseconds, for countdowns. */

@@ -10,6 +10,7 @@ const NUMBER = "+493023125901";
 test("short codes are dialled without desk, however they are typed", () => {
   const typed = ["112", " 9-1-1 ", "１１０", "\u202a116 117\u202c", "10111", "4711", "*98#"];
   assert.deepEqual(typed.map(shortCode), ["112", "911", "110", "116117", "10111", "4711", "*98#"]);
+  assert.deepEqual(["٩١١", "۱۱۲"].map(shortCode), ["911", "112"]);
   for (const text of ["", "030 23125903", "+49112", "112 x3", "2312#12", "sip:112@example.com"])
     assert.equal(shortCode(text), undefined, text);
 });

@@ -4,6 +4,7 @@ mod api;
 mod content;
 mod control;
 mod drafts;
+mod emergency;
 mod field_paths;
 mod history;
 mod numbers;
@@ -23,6 +24,7 @@ pub(crate) fn register(app: &mut App) {
     app.routes(api::routes);
     app.routes(numbers::routes);
     app.routes(drafts::routes);
+    app.routes(emergency::routes);
     app.add(Supervised("calendar/"));
     app.periodic("telephony", MINUTE, |desk| Box::pin(follow(desk)));
     schemas::register(app);

@@ -10,8 +10,8 @@ use prost::Message as _;
 use proto::control::config_object::Kind as Stored;
 use proto::control::telephony_client::TelephonyClient;
 use proto::control::{
-    AnyObject, App, Centre, ConfigChange, ConfigEntry, ConfigObject, GetTelephonyRequest, Menu,
-    ObjectKey, ReadConsistency, ReadOptions, Screening,
+    AnyObject, App, Centre, ConfigChange, ConfigEntry, ConfigObject, EmergencyCoverage,
+    GetTelephonyRequest, Menu, ObjectKey, ReadConsistency, ReadOptions, Screening,
 };
 use proto::{centre, screening};
 
@@ -29,6 +29,7 @@ pub(super) struct Snapshot {
     pub read_at: Timestamp,
     pub may_write: bool,
     pub free_numbers: Vec<String>,
+    pub emergency: Option<EmergencyCoverage>,
     pub centre: Option<Centre>,
     screening: Option<Screening>,
     pub menus: BTreeMap<String, Menu>,
@@ -85,6 +86,7 @@ impl Snapshot {
             read_at,
             may_write: response.may_write,
             free_numbers: response.free_numbers,
+            emergency: response.emergency,
             centre: None,
             screening: None,
             menus: BTreeMap::new(),

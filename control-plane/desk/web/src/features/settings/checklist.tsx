@@ -41,6 +41,11 @@ const ITEMS = {
     "Your operator connects a carrier, and you choose each number's menu.",
     "/settings/numbers",
   ],
+  emergency: [
+    "phone",
+    "Set up emergency calls",
+    "Your operator routes them to a carrier, which must have your agents' address.",
+  ],
   email: [
     "mail",
     "Connect a mailbox",
@@ -113,6 +118,7 @@ function Row(props: { item: Item; isDone: boolean; isSkipped: boolean; onSkip: (
           <p class="secondary">{t(text)}</p>
         </div>
         {item === "call" && <TestCallButtons />}
+        {item === "emergency" && !isDone && <Command text="meshctl connect --emergency" />}
         {item === "backup" && !isDone && <Command text="meshctl up --backup-to /mnt/backup" />}
       </div>
       {isDone ? (
@@ -137,6 +143,7 @@ export function StartPage() {
   const action = useAction();
   const objects = useTelephony().data?.objects ?? [];
   const channels = useQuery("GET /v1/channels", {}).data?.items ?? [];
+  const emergency = useQuery("GET /v1/emergency-numbers", {}).data?.status;
   const done: Record<Item, unknown> = {
     call: query.data?.has_call,
     hours: objects.some(({ kind }) => kind === "calendar"),
@@ -144,6 +151,7 @@ export function StartPage() {
     greeting: query.data?.has_changed_menu,
     colleagues: useQuery("GET /v1/users", {}).data?.items[1],
     number: useNumbers().data?.items.some(({ menu }) => menu),
+    emergency: emergency === "routed" || emergency === "declined",
     chat: channels.some(({ kind }) => kind === "chat"),
     email: channels.some(({ kind }) => kind === "email"),
     backup: query.data?.has_backup,

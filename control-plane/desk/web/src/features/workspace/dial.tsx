@@ -16,6 +16,7 @@ import { describeError } from "../../records/tickets/names";
 import { literalNumber, shortCode } from "../../records/tickets/numbers";
 import { HandoverField, readTarget, TargetField } from "../../records/tickets/targets";
 import { appendToDraft, keyOf, saveDraft } from "../customer/drafts";
+import { EmergencyNotice } from "./emergency";
 import { watchTransfer } from "./notices";
 
 /**
@@ -63,6 +64,10 @@ export function DialDialog({ agent }: { agent: Agent }) {
     <FormDialog title={t("Call a number")} submit={t("Call")} onSubmit={call}>
       <Field label={t("Number")} name="number" type="tel" hint="+49 30 123456" required />
       {option}
+      {!me.value?.user?.rights.dial.length && (
+        <p class="secondary">{t("You may call only emergency numbers.")}</p>
+      )}
+      <EmergencyNotice />
     </FormDialog>
   );
 }

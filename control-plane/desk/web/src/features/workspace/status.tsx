@@ -2,7 +2,7 @@
 import { useRef, useState } from "preact/hooks";
 import { Button, dialog, Icon, Status } from "ui";
 import type { Agent } from "voxmesh";
-import { can, me, type Schemas, useSettings } from "../../platform/api";
+import { can, type Schemas, useSettings } from "../../platform/api";
 import { initials } from "../../platform/format";
 import { t } from "../../platform/language";
 import { Menu, MenuItem } from "../../platform/menu";
@@ -13,6 +13,7 @@ import { useTargets } from "../../records/tickets/targets";
 import { connectionOf, TakeOverButton, UnpluggedDevice } from "./connection";
 import { DevicesDialog } from "./devices";
 import { DialDialog } from "./dial";
+import { EmergencyWarning } from "./emergency";
 import { askToLogOut } from "./logout";
 
 interface Choice {
@@ -54,6 +55,7 @@ function Load({ agent, user }: { agent?: Agent; user: Schemas["User"] }) {
           {t("{0} of {1}", chats?.length ?? 0, capacity)}
         </span>
       )}
+      <EmergencyWarning />
       {/* During a call, the phone's bar has these. */}
       {!liveCallOf(agent) && !agent?.state?.items.some(isCall) && (
         <>
@@ -126,7 +128,7 @@ export function StatusMenu({ user }: { user: Schemas["User"] }) {
 
 export function DialButton() {
   const agent = useAgent();
-  if (!agent || !me.value?.user?.rights.dial.length) return null;
+  if (!agent) return null;
   return (
     <Button
       kind="square"

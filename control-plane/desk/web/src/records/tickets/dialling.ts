@@ -9,7 +9,7 @@ import { waitUntil } from "../../platform/wait";
 import { isCall } from "./items";
 import { describeNumberError } from "./names";
 import { plainNumber } from "./numbers";
-import { dispatch, liveCallOf } from "./phone";
+import { dispatch, liveCallOf, phoneOf } from "./phone";
 
 const READING_TIMEOUT_MS = 15_000;
 /** Shorter, as such a number can be dialled without desk. */
@@ -47,10 +47,21 @@ export function prepareCall({ number, extension }: Destination) {
   dispatch({ type: "extension", extension: extension ? { number, digits: extension } : undefined });
 }
 
-async function dialDirectly({ phone }: Agent, number: string) {
-  await phone?.takeOver();
-  await phone?.openMicrophone();
-  if (!phone || !(await waitUntil(() => phone.state === "ready", CONNECT_TIMEOUT_MS)))
+/** A call that only rings must not hold up what may be an emergency call. */
+async function declineRingingCall(agent: Agent) {
+  const call = liveCallOf(agent);
+  if (call?.state !== "ringing") return;
+  call.hangUp();
+  await waitUntil(() => !liveCallOf(agent), CHECK_TIMEOUT_MS);
+}
+
+async function dialDirectly(agent: Agent, number: string) {
+  await declineRingingCall(agent);
+  if (liveCallOf(agent)) throw new Error(t("Finish your call first."));
+  const phone = phoneOf(agent);
+  await phone.takeOver();
+  await phone.openMicrophone();
+  if (!(await waitUntil(() => phone.state === "ready", CONNECT_TIMEOUT_MS)))
     throw new Error(t("The phone did not connect."));
   phone.dial(number);
 }
@@ -71,8 +82,8 @@ async function findWarning(number: string) {
 export async function placeCall(agent: Agent, destination: Destination) {
   const { number } = destination;
   dispatch({ type: "refusal", message: "" });
-  if (liveCallOf(agent)) throw new Error(t("Finish your call first."));
   if (!number.startsWith("+")) return dialDirectly(agent, number);
+  if (liveCallOf(agent)) throw new Error(t("Finish your call first."));
   prepareCall(destination);
   if (agent.state?.items.some(isCall)) throw new Error(t("Finish your call first."));
   if (agent.state?.status === "offline")

@@ -1,7 +1,11 @@
 // What the page can tell about a typed number without desk, which reads all others.
 
-/** Removes separators and invisible characters, and converts full-width ones. */
-const compact = (text: string) => text.normalize("NFKC").replace(/[\s\p{Cf}\p{Pd}./()]/gu, "");
+/** Removes separators and invisible characters, and converts full-width and Arabic digits. */
+const compact = (text: string) =>
+  text
+    .normalize("NFKC")
+    .replace(/[\s\p{Cf}\p{Pd}./()]/gu, "")
+    .replace(/[\u0660-\u0669\u06f0-\u06f9]/g, (digit) => `${digit.charCodeAt(0) % 16}`);
 
 /** Returns an emergency number, short code, internal extension or service code. */
 export const shortCode = (text: string) => /^(\d{1,6}|[*#][\d*#]{1,63})$/.exec(compact(text))?.[0];

@@ -2,7 +2,7 @@
 import { Store, useStore } from "ui";
 import { sleep } from "ui/query";
 import { Agent, type CallControls, type Item, type Message, Phone } from "voxmesh";
-import { can, me, onUserChange, request } from "../../platform/api";
+import { can, me, onUserChange, request, type Schemas } from "../../platform/api";
 import { chosenDevices, listDevices, ring, ringBack, speaker } from "./audio";
 import { followAvailability } from "./availability";
 import { failureOfDirectCall, failureOfItems } from "./failures";
@@ -85,15 +85,31 @@ function followFailures(own: Agent) {
   };
 }
 
+const renewToken = async () => (await request("GET /v1/me/phone", {})).token;
+
+/** Kept, so that a phone can be added while desk is down. */
+let sockets: Pick<Schemas["MeshLogin"], "pops" | "ice_servers"> = { pops: [], ice_servers: [] };
+
+function createPhone(token: string) {
+  const { pops, ice_servers: iceServers } = sockets;
+  const microphoneId = chosenDevices.value.microphone.id;
+  return new Phone({ token, renewToken, pops, iceServers, speaker, microphoneId });
+}
+
+/** An agent who only writes gets a phone with the first direct call, such as an emergency call. */
+export function phoneOf(own: Agent): Phone {
+  if (own.phone) return own.phone;
+  const phone = createPhone(own.login.token);
+  own.attachPhone(phone);
+  return phone;
+}
+
 async function connect(): Promise<Agent> {
   const { token, pops, centre, ice_servers } = await request("GET /v1/me/phone", {});
-  const renewToken = async () => (await request("GET /v1/me/phone", {})).token;
+  sockets = { pops, ice_servers };
   // An agent who only writes needs no microphone.
   const takesCalls = me.value?.user?.rights.capacity.voice !== 0;
-  const microphoneId = chosenDevices.value.microphone.id;
-  const phone = takesCalls
-    ? new Phone({ token, renewToken, pops, iceServers: ice_servers, speaker, microphoneId })
-    : undefined;
+  const phone = takesCalls ? createPhone(token) : undefined;
   const created = new Agent(
     phone ? { phone, nodes: centre } : { token, renewToken, nodes: centre },
   );
@@ -101,8 +117,8 @@ async function connect(): Promise<Agent> {
   const updateAvailability = followAvailability(created, localStorage);
   let phoneState = phone?.state;
   created.addEventListener("change", () => {
-    if (phone?.state !== phoneState) listDevices();
-    phoneState = phone?.state;
+    if (created.phone?.state !== phoneState) listDevices();
+    phoneState = created.phone?.state;
     signalOffers(created);
     dispatch({ type: "items", items: created.state?.items ?? [] });
     const call = liveCallOf(created);

@@ -568,6 +568,7 @@ export const catalogue: typeof es = {
   "Service account": "حساب الخدمة",
   "Service level (%)": "مستوى الخدمة (%)",
   "Set the language": "تعيين اللغة",
+  "Set up emergency calls": "قم بإعداد مكالمات الطوارئ",
   "Set variables": "تعيين المتغيرات",
   "Set your opening hours": "حدد ساعات عملك",
   "Show it in the navigation": "إظهارها في شريط التنقل",
@@ -781,6 +782,8 @@ export const catalogue: typeof es = {
   "Your operator connects a carrier, and you choose each number's menu.":
     "يربط مشغّل النظام شركة اتصالات، وتختار أنت القائمة الصوتية لكل رقم.",
   "Your operator must set up a recording store first.": "يجب أن يُعدّ المشغّل مخزنًا للتسجيلات أولًا.",
+  "Your operator routes them to a carrier, which must have your agents' address.":
+    "يوجّهها مشغّل النظام إلى شركة اتصالات يجب أن يكون لديها عنوان موظفيك.",
   "Your operator runs this command on the server.": "ينفّذ مشغّل النظام هذا الأمر على الخادم.",
   "Your order system": "نظام الطلبات لديك",
   "Your own bridge": "جسرك الخاص",

@@ -591,6 +591,7 @@ export const catalogue: typeof es = {
   "Service account": "Dienstkonto",
   "Service level (%)": "Servicelevel (%)",
   "Set the language": "Sprache festlegen",
+  "Set up emergency calls": "Notrufe einrichten",
   "Set variables": "Variablen setzen",
   "Set your opening hours": "Öffnungszeiten festlegen",
   "Show it in the navigation": "In der Navigation anzeigen",
@@ -814,6 +815,8 @@ export const catalogue: typeof es = {
     "Ihr Betreiber bindet einen Carrier an, und Sie wählen für jede Nummer das Menü.",
   "Your operator must set up a recording store first.":
     "Ihr Betreiber muss zuerst einen Speicher für Aufzeichnungen einrichten.",
+  "Your operator routes them to a carrier, which must have your agents' address.":
+    "Ihr Betreiber leitet sie an einen Carrier, dem die Adresse Ihrer Agenten vorliegen muss.",
   "Your operator runs this command on the server.":
     "Ihr Betreiber führt diesen Befehl auf dem Server aus.",
   "Your order system": "Ihr Bestellsystem",

@@ -587,6 +587,7 @@ export const catalogue = {
   "Service account": "Cuenta de servicio",
   "Service level (%)": "Nivel de servicio (%)",
   "Set the language": "Fijar el idioma",
+  "Set up emergency calls": "Configure las llamadas de emergencia",
   "Set variables": "Asignar variables",
   "Set your opening hours": "Defina su horario de atención",
   "Show it in the navigation": "Mostrarla en la navegación",
@@ -809,6 +810,8 @@ export const catalogue = {
     "Su equipo de sistemas conecta un operador y usted elige el menú de cada número.",
   "Your operator must set up a recording store first.":
     "Su operador debe configurar antes un almacén de grabaciones.",
+  "Your operator routes them to a carrier, which must have your agents' address.":
+    "Su equipo de sistemas las dirige a un operador, que debe tener la dirección de sus agentes.",
   "Your operator runs this command on the server.":
     "Su equipo de sistemas ejecuta este comando en el servidor.",
   "Your order system": "Su sistema de pedidos",

@@ -590,6 +590,7 @@ export const catalogue: typeof es = {
   "Service account": "Compte de service",
   "Service level (%)": "Niveau de service (%)",
   "Set the language": "Définir la langue",
+  "Set up emergency calls": "Configurez les appels d’urgence",
   "Set variables": "Définir des variables",
   "Set your opening hours": "Définissez vos horaires d’ouverture",
   "Show it in the navigation": "Afficher dans la navigation",
@@ -818,6 +819,8 @@ export const catalogue: typeof es = {
     "Votre exploitant raccorde un opérateur, et vous choisissez le menu de chaque numéro.",
   "Your operator must set up a recording store first.":
     "Votre exploitant doit d'abord configurer un stockage des enregistrements.",
+  "Your operator routes them to a carrier, which must have your agents' address.":
+    "Votre exploitant les achemine vers un opérateur, qui doit connaître l’adresse de vos agents.",
   "Your operator runs this command on the server.":
     "Votre exploitant exécute cette commande sur le serveur.",
   "Your order system": "Votre système de commandes",

@@ -582,6 +582,7 @@ export const catalogue: typeof es = {
   "Service account": "Akun layanan",
   "Service level (%)": "Tingkat layanan (%)",
   "Set the language": "Atur bahasa",
+  "Set up emergency calls": "Siapkan panggilan darurat",
   "Set variables": "Atur variabel",
   "Set your opening hours": "Atur jam operasional Anda",
   "Show it in the navigation": "Tampilkan di navigasi",
@@ -800,6 +801,8 @@ export const catalogue: typeof es = {
     "Pengelola sistem Anda menyambungkan operator telepon, dan Anda memilih menu untuk tiap nomor.",
   "Your operator must set up a recording store first.":
     "Operator Anda harus menyiapkan penyimpanan rekaman terlebih dahulu.",
+  "Your operator routes them to a carrier, which must have your agents' address.":
+    "Pengelola sistem Anda merutekannya ke operator telepon, yang harus memiliki alamat agen Anda.",
   "Your operator runs this command on the server.":
     "Pengelola sistem Anda menjalankan perintah ini di server.",
   "Your order system": "Sistem pesanan Anda",

@@ -574,6 +574,7 @@ export const catalogue: typeof es = {
   "Service account": "サービスアカウント",
   "Service level (%)": "サービスレベル（%）",
   "Set the language": "言語を設定",
+  "Set up emergency calls": "緊急通報を設定",
   "Set variables": "変数を設定",
   "Set your opening hours": "営業時間を設定",
   "Show it in the navigation": "ナビゲーションに表示",
@@ -795,6 +796,8 @@ export const catalogue: typeof es = {
     "運用担当者が通信事業者を接続した後、番号ごとにメニューを選択します。",
   "Your operator must set up a recording store first.":
     "先に運用担当者が録音の保存先を設定する必要があります。",
+  "Your operator routes them to a carrier, which must have your agents' address.":
+    "運用担当者が通信事業者へのルートを設定します。通信事業者にはエージェントの住所の登録が必要です。",
   "Your operator runs this command on the server.":
     "運用担当者がサーバーでこのコマンドを実行します。",
   "Your order system": "自社の注文システム",

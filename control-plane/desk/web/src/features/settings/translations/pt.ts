@@ -589,6 +589,7 @@ export const catalogue: typeof es = {
   "Service account": "Conta de serviço",
   "Service level (%)": "Nível de serviço (%)",
   "Set the language": "Definir o idioma",
+  "Set up emergency calls": "Configure as chamadas de emergência",
   "Set variables": "Definir variáveis",
   "Set your opening hours": "Defina seu horário de atendimento",
   "Show it in the navigation": "Mostrar na navegação",
@@ -811,6 +812,8 @@ export const catalogue: typeof es = {
     "O operador do sistema conecta uma operadora, e você escolhe o menu de cada número.",
   "Your operator must set up a recording store first.":
     "O operador precisa configurar antes um armazenamento de gravações.",
+  "Your operator routes them to a carrier, which must have your agents' address.":
+    "O operador do sistema as encaminha a uma operadora, que precisa ter o endereço dos seus agentes.",
   "Your operator runs this command on the server.":
     "O operador do sistema executa este comando no servidor.",
   "Your order system": "Seu sistema de pedidos",

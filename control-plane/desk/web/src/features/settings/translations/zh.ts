@@ -563,6 +563,7 @@ export const catalogue: typeof es = {
   "Service account": "服务账号",
   "Service level (%)": "服务水平（%）",
   "Set the language": "设置语言",
+  "Set up emergency calls": "设置紧急呼叫",
   "Set variables": "设置变量",
   "Set your opening hours": "设置营业时间",
   "Show it in the navigation": "在导航中显示",
@@ -774,6 +775,8 @@ export const catalogue: typeof es = {
   "Your operator connects a carrier, and you choose each number's menu.":
     "由运维人员接入运营商，您为每个号码选择菜单。",
   "Your operator must set up a recording store first.": "运维人员须先设置录音存储。",
+  "Your operator routes them to a carrier, which must have your agents' address.":
+    "运维人员将其路由到运营商，运营商必须登记坐席的地址。",
   "Your operator runs this command on the server.": "由运维人员在服务器上运行此命令。",
   "Your order system": "您的订单系统",
   "Your own bridge": "自建网关",

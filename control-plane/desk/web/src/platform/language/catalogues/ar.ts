@@ -351,6 +351,8 @@ export const catalogue: Catalogue = {
   Edited: "معدّلة",
   Enabled: "مفعّل",
   Encoding: "الترميز",
+  "Emergency calls are not set up. Use another phone, and tell your administrator.":
+    "لم يتم إعداد مكالمات الطوارئ. استخدم هاتفًا آخر وأبلغ المسؤول.",
   "End all sessions": "إنهاء كل الجلسات",
   "End call": "إنهاء المكالمة",
   "End consultation": "إنهاء الاستشارة",
@@ -438,6 +440,8 @@ export const catalogue: Catalogue = {
   "Imported calls: {0}, from {1} to {2}.": "المكالمات المستوردة: {0}، من {1} إلى {2}.",
   "In a saved reply, {name} and {agent} are filled in.":
     "في الرد المحفوظ، يُملأ {name} و{agent} تلقائيًا.",
+  "In an emergency, call {0} and say where you are. This reaches the services in {1}. Elsewhere, use a local phone.":
+    "في حالة الطوارئ، اتصل بـ {0} واذكر مكانك. تصل المكالمة إلى خدمات الطوارئ في {1}. في أي مكان آخر، استخدم هاتفًا محليًا.",
   "In an hour": "بعد ساعة",
   "In another tab": "في علامة تبويب أخرى",
   "In each team's own time": "بتوقيت كل فريق",
@@ -630,12 +634,14 @@ export const catalogue: Catalogue = {
   "No answer": "لا رد",
   "No application node is running.": "لا تعمل أي عقدة تطبيق.",
   "No call has ended in this period": "لم تنتهِ أي مكالمة في هذه الفترة",
+  "No calls to {0}": "لا يمكن الاتصال بـ {0}",
   "No change": "بلا تغيير",
   "No consent": "بلا موافقة",
   "No conversation fits the filters": "لا توجد محادثة تطابق عوامل التصفية",
   "No conversation has been scored": "لم تُقيَّم أي محادثة",
   "No conversation has begun in this period": "لم تبدأ أي محادثة في هذه الفترة",
   "No customer": "بلا عميل",
+  "No emergency calls": "لا مكالمات طوارئ",
   "No evidence": "بلا دليل",
   "No headings": "بلا عناوين",
   "No lead may be called now.": "لا يجوز الاتصال بأي عميل محتمل الآن.",
@@ -1269,11 +1275,14 @@ export const catalogue: Catalogue = {
   "You can read it once you have accepted it.": "يمكنك قراءتها بعد قبولها.",
   "You have been talking since {0}.": "تتحدث منذ {0}.",
   "You have no conversations": "ليست لديك محادثات",
+  "You may call only emergency numbers.": "يمكنك الاتصال بأرقام الطوارئ فقط.",
   "You may not call {0}.": "لا يُسمح لك بالاتصال بـ {0}.",
   "You may not see this": "لا يُسمح لك برؤية هذا",
   "Your call": "مكالمتك",
   "Your calls today": "مكالماتك اليوم",
   "Your cases": "تذاكرك",
+  "Your company has chosen not to offer emergency calls here. Use another phone.":
+    "اختارت شركتك عدم إتاحة مكالمات الطوارئ هنا. استخدم هاتفًا آخر.",
   "Your company requires an authenticator app.": "تشترط شركتك تطبيق مصادقة.",
   "Your mailboxes, other systems and backups keep their own copies.":
     "تحتفظ صناديق بريدك والأنظمة الأخرى والنسخ الاحتياطية بنسخها الخاصة.",

@@ -357,6 +357,8 @@ export const catalogue: Catalogue = {
   Edited: "Bearbeitet",
   Enabled: "Aktiviert",
   Encoding: "Zeichenkodierung",
+  "Emergency calls are not set up. Use another phone, and tell your administrator.":
+    "Notrufe sind nicht eingerichtet. Verwenden Sie ein anderes Telefon und informieren Sie Ihren Administrator.",
   "End all sessions": "Alle Sitzungen beenden",
   "End call": "Auflegen",
   "End consultation": "Rückfrage beenden",
@@ -446,6 +448,8 @@ export const catalogue: Catalogue = {
   "Imported calls: {0}, from {1} to {2}.": "Importierte Anrufe: {0}, von {1} bis {2}.",
   "In a saved reply, {name} and {agent} are filled in.":
     "In einem Textbaustein werden {name} und {agent} ausgefüllt.",
+  "In an emergency, call {0} and say where you are. This reaches the services in {1}. Elsewhere, use a local phone.":
+    "Rufen Sie im Notfall {0} an und sagen Sie, wo Sie sind. Sie erreichen die Notdienste dieses Landes: {1}. Verwenden Sie anderswo ein örtliches Telefon.",
   "In an hour": "In einer Stunde",
   "In another tab": "In einem anderen Tab",
   "In each team's own time": "In der Ortszeit des jeweiligen Teams",
@@ -645,12 +649,14 @@ export const catalogue: Catalogue = {
   "No answer": "Keine Antwort",
   "No application node is running.": "Es läuft kein Anwendungsknoten.",
   "No call has ended in this period": "In diesem Zeitraum endete kein Anruf",
+  "No calls to {0}": "Keine Anrufe an {0}",
   "No change": "Keine Änderung",
   "No consent": "Keine Einwilligung",
   "No conversation fits the filters": "Keine Konversation passt zu den Filtern",
   "No conversation has been scored": "Keine Konversation wurde ausgewertet",
   "No conversation has begun in this period": "In diesem Zeitraum begann keine Konversation",
   "No customer": "Kein Kunde",
+  "No emergency calls": "Keine Notrufe",
   "No evidence": "Kein Beleg",
   "No headings": "Keine Überschriften",
   "No lead may be called now.": "Derzeit darf kein Lead angerufen werden.",
@@ -1304,11 +1310,14 @@ export const catalogue: Catalogue = {
     "Sie können sie lesen, sobald Sie sie angenommen haben.",
   "You have been talking since {0}.": "Sie sind seit {0} im Gespräch.",
   "You have no conversations": "Sie haben keine Konversationen",
+  "You may call only emergency numbers.": "Sie dürfen nur Notrufnummern anrufen.",
   "You may not call {0}.": "Sie dürfen {0} nicht anrufen.",
   "You may not see this": "Sie dürfen dies nicht sehen",
   "Your call": "Ihr Anruf",
   "Your calls today": "Ihre Anrufe heute",
   "Your cases": "Ihre Fälle",
+  "Your company has chosen not to offer emergency calls here. Use another phone.":
+    "Ihr Unternehmen bietet hier keine Notrufe an. Verwenden Sie ein anderes Telefon.",
   "Your company requires an authenticator app.": "Ihre Firma verlangt eine Authenticator-App.",
   "Your mailboxes, other systems and backups keep their own copies.":
     "Ihre Postfächer, andere Systeme und Sicherungen behalten ihre eigenen Kopien.",

@@ -355,6 +355,8 @@ export const catalogue: Catalogue = {
   Edited: "Editado",
   Enabled: "Activado",
   Encoding: "Codificación",
+  "Emergency calls are not set up. Use another phone, and tell your administrator.":
+    "Las llamadas de emergencia no están configuradas. Use otro teléfono y avise a su administrador.",
   "End all sessions": "Cerrar todas las sesiones",
   "End call": "Colgar",
   "End consultation": "Terminar consulta",
@@ -444,6 +446,8 @@ export const catalogue: Catalogue = {
   "Imported calls: {0}, from {1} to {2}.": "Llamadas importadas: {0}, de {1} a {2}.",
   "In a saved reply, {name} and {agent} are filled in.":
     "En una respuesta guardada se rellenan {name} y {agent}.",
+  "In an emergency, call {0} and say where you are. This reaches the services in {1}. Elsewhere, use a local phone.":
+    "En una emergencia, llame al {0} y diga dónde está. Le atenderán los servicios de {1}. En otro país, use un teléfono local.",
   "In an hour": "En una hora",
   "In another tab": "En otra pestaña",
   "In each team's own time": "En la hora de cada equipo",
@@ -640,12 +644,14 @@ export const catalogue: Catalogue = {
   "No answer": "Sin respuesta",
   "No application node is running.": "No hay ningún nodo de aplicaciones en marcha.",
   "No call has ended in this period": "Ninguna llamada terminó en este periodo",
+  "No calls to {0}": "Sin llamadas al {0}",
   "No change": "Sin cambios",
   "No consent": "Sin consentimiento",
   "No conversation fits the filters": "Ninguna conversación cumple los filtros",
   "No conversation has been scored": "No se ha puntuado ninguna conversación",
   "No conversation has begun in this period": "Ninguna conversación empezó en este periodo",
   "No customer": "Ningún cliente",
+  "No emergency calls": "Sin llamadas de emergencia",
   "No evidence": "Sin evidencia",
   "No headings": "Sin encabezados",
   "No lead may be called now.": "Ahora no se puede llamar a ningún contacto.",
@@ -1291,11 +1297,14 @@ export const catalogue: Catalogue = {
   "You can read it once you have accepted it.": "Podrá leerla cuando la acepte.",
   "You have been talking since {0}.": "Está hablando desde las {0}.",
   "You have no conversations": "No tiene conversaciones",
+  "You may call only emergency numbers.": "Solo puede llamar a números de emergencia.",
   "You may not call {0}.": "No tiene permiso para llamar a {0}.",
   "You may not see this": "No tiene permiso para ver esto",
   "Your call": "Su llamada",
   "Your calls today": "Sus llamadas de hoy",
   "Your cases": "Sus casos",
+  "Your company has chosen not to offer emergency calls here. Use another phone.":
+    "Su empresa ha decidido no ofrecer llamadas de emergencia aquí. Use otro teléfono.",
   "Your company requires an authenticator app.":
     "Su empresa exige una aplicación de autenticación.",
   "Your mailboxes, other systems and backups keep their own copies.":

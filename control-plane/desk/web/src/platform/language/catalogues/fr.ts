@@ -356,6 +356,8 @@ export const catalogue: Catalogue = {
   Edited: "Édité",
   Enabled: "Activé",
   Encoding: "Encodage",
+  "Emergency calls are not set up. Use another phone, and tell your administrator.":
+    "Les appels d’urgence ne sont pas configurés. Utilisez un autre téléphone et prévenez votre administrateur.",
   "End all sessions": "Fermer toutes les sessions",
   "End call": "Raccrocher",
   "End consultation": "Terminer la consultation",
@@ -445,6 +447,8 @@ export const catalogue: Catalogue = {
   "Imported calls: {0}, from {1} to {2}.": "Appels importés : {0}, du {1} au {2}.",
   "In a saved reply, {name} and {agent} are filled in.":
     "Dans une réponse type, {name} et {agent} sont remplis automatiquement.",
+  "In an emergency, call {0} and say where you are. This reaches the services in {1}. Elsewhere, use a local phone.":
+    "En cas d’urgence, appelez le {0} et dites où vous êtes. Vous joindrez les secours de ce pays : {1}. Ailleurs, utilisez un téléphone local.",
   "In an hour": "Dans une heure",
   "In another tab": "Dans un autre onglet",
   "In each team's own time": "À l’heure locale de chaque équipe",
@@ -644,12 +648,14 @@ export const catalogue: Catalogue = {
   "No answer": "Pas de réponse",
   "No application node is running.": "Aucun nœud applicatif n’est en service.",
   "No call has ended in this period": "Aucun appel terminé sur cette période",
+  "No calls to {0}": "Pas d’appels vers le {0}",
   "No change": "Aucun changement",
   "No consent": "Sans consentement",
   "No conversation fits the filters": "Aucune conversation ne correspond aux filtres",
   "No conversation has been scored": "Aucune conversation n’a été évaluée",
   "No conversation has begun in this period": "Aucune conversation commencée sur cette période",
   "No customer": "Aucun client",
+  "No emergency calls": "Pas d’appels d’urgence",
   "No evidence": "Aucune preuve",
   "No headings": "Sans en-têtes",
   "No lead may be called now.": "Aucun prospect ne peut être appelé pour l’instant.",
@@ -1296,11 +1302,14 @@ export const catalogue: Catalogue = {
   "You can read it once you have accepted it.": "Vous pourrez la lire après l’avoir acceptée.",
   "You have been talking since {0}.": "Vous êtes en communication depuis {0}.",
   "You have no conversations": "Vous n’avez aucune conversation",
+  "You may call only emergency numbers.": "Vous ne pouvez appeler que les numéros d’urgence.",
   "You may not call {0}.": "Vous n’avez pas le droit d’appeler {0}.",
   "You may not see this": "Vous n’avez pas accès à ce contenu",
   "Your call": "Votre appel",
   "Your calls today": "Vos appels aujourd’hui",
   "Your cases": "Vos dossiers",
+  "Your company has chosen not to offer emergency calls here. Use another phone.":
+    "Votre entreprise a choisi de ne pas proposer les appels d’urgence ici. Utilisez un autre téléphone.",
   "Your company requires an authenticator app.":
     "Votre entreprise exige une application d’authentification.",
   "Your mailboxes, other systems and backups keep their own copies.":

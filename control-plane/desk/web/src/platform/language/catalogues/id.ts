@@ -353,6 +353,8 @@ export const catalogue: Catalogue = {
   Edited: "Diedit",
   Enabled: "Diaktifkan",
   Encoding: "Pengodean",
+  "Emergency calls are not set up. Use another phone, and tell your administrator.":
+    "Panggilan darurat belum disiapkan. Gunakan telepon lain dan beri tahu administrator Anda.",
   "End all sessions": "Akhiri semua sesi",
   "End call": "Akhiri panggilan",
   "End consultation": "Akhiri konsultasi",
@@ -442,6 +444,8 @@ export const catalogue: Catalogue = {
   "Imported calls: {0}, from {1} to {2}.": "Panggilan yang diimpor: {0}, dari {1} sampai {2}.",
   "In a saved reply, {name} and {agent} are filled in.":
     "Dalam balasan tersimpan, {name} dan {agent} diisi otomatis.",
+  "In an emergency, call {0} and say where you are. This reaches the services in {1}. Elsewhere, use a local phone.":
+    "Dalam keadaan darurat, hubungi {0} dan sebutkan lokasi Anda. Panggilan ini tersambung ke layanan di {1}. Di negara lain, gunakan telepon setempat.",
   "In an hour": "Satu jam lagi",
   "In another tab": "Di tab lain",
   "In each team's own time": "Menurut waktu setempat tiap tim",
@@ -637,12 +641,14 @@ export const catalogue: Catalogue = {
   "No answer": "Tidak ada jawaban",
   "No application node is running.": "Tidak ada node aplikasi yang berjalan.",
   "No call has ended in this period": "Tidak ada panggilan yang berakhir pada periode ini",
+  "No calls to {0}": "Tidak dapat menelepon {0}",
   "No change": "Tidak berubah",
   "No consent": "Tanpa persetujuan",
   "No conversation fits the filters": "Tidak ada percakapan yang cocok dengan filter",
   "No conversation has been scored": "Belum ada percakapan yang diberi skor",
   "No conversation has begun in this period": "Tidak ada percakapan yang dimulai pada periode ini",
   "No customer": "Tidak ada pelanggan",
+  "No emergency calls": "Tanpa panggilan darurat",
   "No evidence": "Tanpa bukti",
   "No headings": "Tanpa judul kolom",
   "No lead may be called now.": "Tidak ada prospek yang boleh ditelepon sekarang.",
@@ -1283,11 +1289,14 @@ export const catalogue: Catalogue = {
   "You can read it once you have accepted it.": "Anda dapat membacanya setelah menerimanya.",
   "You have been talking since {0}.": "Anda berbicara sejak {0}.",
   "You have no conversations": "Anda tidak memiliki percakapan",
+  "You may call only emergency numbers.": "Anda hanya boleh menelepon nomor darurat.",
   "You may not call {0}.": "Anda tidak diizinkan menelepon {0}.",
   "You may not see this": "Anda tidak diizinkan melihat ini",
   "Your call": "Panggilan Anda",
   "Your calls today": "Panggilan Anda hari ini",
   "Your cases": "Kasus Anda",
+  "Your company has chosen not to offer emergency calls here. Use another phone.":
+    "Perusahaan Anda memilih untuk tidak menyediakan panggilan darurat di sini. Gunakan telepon lain.",
   "Your company requires an authenticator app.":
     "Perusahaan Anda mewajibkan aplikasi autentikator.",
   "Your mailboxes, other systems and backups keep their own copies.":

@@ -352,6 +352,8 @@ export const catalogue: Catalogue = {
   Edited: "編集済み",
   Enabled: "有効",
   Encoding: "文字コード",
+  "Emergency calls are not set up. Use another phone, and tell your administrator.":
+    "緊急通報が設定されていません。別の電話を使用し、管理者に連絡してください。",
   "End all sessions": "全セッションを終了",
   "End call": "通話を終了",
   "End consultation": "相談を終了",
@@ -440,6 +442,8 @@ export const catalogue: Catalogue = {
   "Imported calls: {0}, from {1} to {2}.": "インポートした通話：{0}件（{1}～{2}）。",
   "In a saved reply, {name} and {agent} are filled in.":
     "定型文では、{name}と{agent}が自動で入力されます。",
+  "In an emergency, call {0} and say where you are. This reaches the services in {1}. Elsewhere, use a local phone.":
+    "緊急時は {0} に発信し、現在地を伝えてください。{1}の緊急機関につながります。それ以外の国では現地の電話を使用してください。",
   "In an hour": "1時間後",
   "In another tab": "別のタブで使用中",
   "In each team's own time": "各チームの現地時間",
@@ -635,12 +639,14 @@ export const catalogue: Catalogue = {
   "No answer": "応答なし",
   "No application node is running.": "稼働中のアプリケーションノードがありません。",
   "No call has ended in this period": "この期間に終了した通話はありません",
+  "No calls to {0}": "{0} には発信できません",
   "No change": "変更なし",
   "No consent": "同意なし",
   "No conversation fits the filters": "フィルターに一致する会話はありません",
   "No conversation has been scored": "採点済みの会話はありません",
   "No conversation has begun in this period": "この期間に開始した会話はありません",
   "No customer": "顧客なし",
+  "No emergency calls": "緊急通報不可",
   "No evidence": "根拠なし",
   "No headings": "見出しなし",
   "No lead may be called now.": "現在発信できるリードはありません。",
@@ -1281,11 +1287,14 @@ export const catalogue: Catalogue = {
   "You can read it once you have accepted it.": "オファーを受けると閲覧できます。",
   "You have been talking since {0}.": "{0}から通話中です。",
   "You have no conversations": "担当中の会話はありません",
+  "You may call only emergency numbers.": "発信できるのは緊急通報番号のみです。",
   "You may not call {0}.": "{0}に発信する権限がありません。",
   "You may not see this": "閲覧する権限がありません",
   "Your call": "自分の通話",
   "Your calls today": "本日の自分の通話数",
   "Your cases": "自分のケース",
+  "Your company has chosen not to offer emergency calls here. Use another phone.":
+    "会社の設定により、ここでは緊急通報を利用できません。別の電話を使用してください。",
   "Your company requires an authenticator app.": "会社の設定により、認証アプリが必須です。",
   "Your mailboxes, other systems and backups keep their own copies.":
     "メールボックス、他のシステム、バックアップには、それぞれのコピーが残ります。",

@@ -356,6 +356,8 @@ export const catalogue: Catalogue = {
   Edited: "Editada",
   Enabled: "Ativado",
   Encoding: "Codificação",
+  "Emergency calls are not set up. Use another phone, and tell your administrator.":
+    "As chamadas de emergência não estão configuradas. Use outro telefone e avise seu administrador.",
   "End all sessions": "Encerrar todas as sessões",
   "End call": "Desligar",
   "End consultation": "Encerrar consulta",
@@ -445,6 +447,8 @@ export const catalogue: Catalogue = {
   "Imported calls: {0}, from {1} to {2}.": "Chamadas importadas: {0}, de {1} a {2}.",
   "In a saved reply, {name} and {agent} are filled in.":
     "Em uma resposta pronta, {name} e {agent} são preenchidos.",
+  "In an emergency, call {0} and say where you are. This reaches the services in {1}. Elsewhere, use a local phone.":
+    "Em uma emergência, ligue para {0} e diga onde você está. A chamada chega aos serviços deste país: {1}. Em outro país, use um telefone local.",
   "In an hour": "Em uma hora",
   "In another tab": "Em outra aba",
   "In each team's own time": "No horário local de cada equipe",
@@ -643,12 +647,14 @@ export const catalogue: Catalogue = {
   "No answer": "Não atende",
   "No application node is running.": "Nenhum nó de aplicação está em execução.",
   "No call has ended in this period": "Nenhuma chamada terminou neste período",
+  "No calls to {0}": "Sem chamadas para {0}",
   "No change": "Sem alteração",
   "No consent": "Sem consentimento",
   "No conversation fits the filters": "Nenhuma conversa corresponde aos filtros",
   "No conversation has been scored": "Nenhuma conversa foi pontuada",
   "No conversation has begun in this period": "Nenhuma conversa começou neste período",
   "No customer": "Nenhum cliente",
+  "No emergency calls": "Sem chamadas de emergência",
   "No evidence": "Sem evidência",
   "No headings": "Sem cabeçalhos",
   "No lead may be called now.": "Não é permitido ligar para nenhum lead agora.",
@@ -1291,11 +1297,14 @@ export const catalogue: Catalogue = {
   "You can read it once you have accepted it.": "Você poderá lê-la depois de aceitá-la.",
   "You have been talking since {0}.": "Você está falando desde {0}.",
   "You have no conversations": "Você não tem conversas",
+  "You may call only emergency numbers.": "Você só pode ligar para números de emergência.",
   "You may not call {0}.": "Você não tem permissão para ligar para {0}.",
   "You may not see this": "Você não tem permissão para ver isto",
   "Your call": "Sua chamada",
   "Your calls today": "Suas chamadas de hoje",
   "Your cases": "Seus casos",
+  "Your company has chosen not to offer emergency calls here. Use another phone.":
+    "Sua empresa optou por não oferecer chamadas de emergência aqui. Use outro telefone.",
   "Your company requires an authenticator app.": "Sua empresa exige um app autenticador.",
   "Your mailboxes, other systems and backups keep their own copies.":
     "Suas caixas de correio, outros sistemas e backups mantêm as próprias cópias.",

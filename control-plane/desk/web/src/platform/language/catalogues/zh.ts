@@ -344,6 +344,8 @@ export const catalogue: Catalogue = {
   Edited: "已编辑",
   Enabled: "已启用",
   Encoding: "编码",
+  "Emergency calls are not set up. Use another phone, and tell your administrator.":
+    "尚未设置紧急呼叫。请使用其他电话，并告知管理员。",
   "End all sessions": "结束所有登录会话",
   "End call": "挂断",
   "End consultation": "结束咨询",
@@ -431,6 +433,8 @@ export const catalogue: Catalogue = {
   "Imported calls: {0}, from {1} to {2}.": "已导入来电：{0}，从 {1} 到 {2}。",
   "In a saved reply, {name} and {agent} are filled in.":
     "快捷回复中的 {name} 和 {agent} 会自动填入。",
+  "In an emergency, call {0} and say where you are. This reaches the services in {1}. Elsewhere, use a local phone.":
+    "紧急情况下，请拨打 {0} 并说明您的位置。电话将接通{1}的紧急服务。在其他地方请使用当地电话。",
   "In an hour": "一小时后",
   "In another tab": "在另一个标签页中",
   "In each team's own time": "按各团队的当地时间",
@@ -622,12 +626,14 @@ export const catalogue: Catalogue = {
   "No answer": "无人接听",
   "No application node is running.": "没有正在运行的应用节点。",
   "No call has ended in this period": "此期间没有已结束的通话",
+  "No calls to {0}": "无法拨打 {0}",
   "No change": "不更改",
   "No consent": "未获同意",
   "No conversation fits the filters": "没有符合筛选条件的会话",
   "No conversation has been scored": "还没有已评分的会话",
   "No conversation has begun in this period": "此期间没有新的会话",
   "No customer": "没有客户",
+  "No emergency calls": "无法拨打紧急电话",
   "No evidence": "无依据",
   "No headings": "没有表头",
   "No lead may be called now.": "目前没有可呼叫的线索。",
@@ -1251,11 +1257,14 @@ export const catalogue: Catalogue = {
   "You can read it once you have accepted it.": "接受后即可查看。",
   "You have been talking since {0}.": "你从 {0} 开始通话。",
   "You have no conversations": "你没有会话",
+  "You may call only emergency numbers.": "您只能拨打紧急号码。",
   "You may not call {0}.": "您无权呼叫 {0}。",
   "You may not see this": "你无权查看此内容",
   "Your call": "你的通话",
   "Your calls today": "你今日的通话",
   "Your cases": "你的工单",
+  "Your company has chosen not to offer emergency calls here. Use another phone.":
+    "贵公司已选择不在此提供紧急呼叫。请使用其他电话。",
   "Your company requires an authenticator app.": "您的公司要求使用身份验证器应用。",
   "Your mailboxes, other systems and backups keep their own copies.":
     "您的邮箱、其他系统和备份仍保留各自的副本。",
