@@ -56,7 +56,7 @@ fn an_administrator_routes_a_number_through_a_new_menu_without_a_shell() {
         let (scene, desk, api, browser) = start().await?;
         let page = open(&browser, desk.link().await?.trim_end_matches("&no-password")).await?;
         page.click("dialog header button").await?;
-        has_loaded(&page, "1 of 9 done").await?;
+        has_loaded(&page, "1 of 10 done").await?;
         inspect(&page, "desk-start").await?;
 
         add_a_skill_and_a_queue(&page).await?;
@@ -79,7 +79,7 @@ fn an_administrator_routes_a_number_through_a_new_menu_without_a_shell() {
         undo_the_holiday(&page, &api).await?;
         visit(&page, "desk-numbers", "/settings/numbers", r"Yours\s+acme-main-line").await?;
         go(&page, "/start").await?;
-        shows(&page, "5 of 9 done").await?;
+        shows(&page, "5 of 10 done").await?;
 
         let other = open(&browser, &desk.link().await?).await?;
         save_at_once(&page, &other, &api).await?;

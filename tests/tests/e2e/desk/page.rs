@@ -85,7 +85,7 @@ pub(super) async fn fill_toml(page: &Page, text: &str) -> Result<()> {
     fill(page, ".toml textarea", text).await
 }
 
-pub(super) async fn enter_number(page: &Page, number: &str) -> Result<()> {
+pub(crate) async fn enter_number(page: &Page, number: &str) -> Result<()> {
     fill(page, "dialog [name=number]", number).await?;
     page.run("document.querySelector('dialog form').requestSubmit()").await
 }

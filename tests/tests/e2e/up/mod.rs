@@ -3,6 +3,7 @@
 mod addresses;
 mod backups;
 mod directory;
+mod emergency;
 mod hosts;
 mod image;
 mod server;
