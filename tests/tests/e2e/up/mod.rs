@@ -2,6 +2,7 @@
 
 mod addresses;
 mod backups;
+mod database;
 mod directory;
 mod emergency;
 mod hosts;
