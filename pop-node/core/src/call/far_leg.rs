@@ -152,7 +152,6 @@ fn read(bytes: &[u8], received: Instant) -> Option<QualityReport> {
         reported_at: Some(received),
         trouble: None,
         last_packet: None,
-        has_pauses: false,
     })
 }
 

@@ -598,7 +598,6 @@ impl Leg {
             heard: None,
             reported_at: None,
             last_packet: self.last_packet.filter(|_| totals.received > 0),
-            has_pauses: self.monitor.has_pauses,
         }
     }
 }

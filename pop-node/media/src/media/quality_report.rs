@@ -62,8 +62,6 @@ pub struct QualityReport {
     pub trouble: Option<MediaFault>,
     /// When the last packet came, if any did.
     pub last_packet: Option<Instant>,
-    /// The peer has stopped sending for a while without a hold, as with silence suppression.
-    pub has_pauses: bool,
 }
 
 /// Why a leg drops media that its peer meant to be delivered.

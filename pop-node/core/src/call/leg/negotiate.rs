@@ -19,7 +19,8 @@ impl Leg {
         what: Description,
         resources: &mut Resources,
     ) -> Bytes {
-        let what = self.media.treatment.describe(what);
+        let mut what = self.media.treatment.describe(what);
+        what.comfort_noise &= remote.comfort_noise.is_some();
         if let Some(rtp) = remote.rtp {
             self.match_family(rtp.ip(), resources);
         }

@@ -169,8 +169,11 @@ impl MediaSession {
         let mut what = self.in_force()?.clone();
         if let Some(NegotiatedMedia { codec, .. }) = self.agreed {
             what.codecs.retain(|other| other.reaches(codec));
-            if what.codecs.is_empty() {
-                what.codecs.push(codec);
+            // After an offer of fax, the call returns to the codec in use.
+            let has_offered_fax =
+                self.described.as_ref().is_some_and(|it| it.codecs == [Codec::T38]);
+            if what.codecs.is_empty() || has_offered_fax {
+                what.codecs = vec![codec];
             }
         }
         Some(what)

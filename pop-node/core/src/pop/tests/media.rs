@@ -36,7 +36,7 @@ fn world_with(trunk_id: &str, change: &dyn Fn(&mut Trunk)) -> World {
 
 /// Tells a story, with time for the POPs after each line. All of `expected` must happen in it.
 #[track_caller]
-fn expect(world: &mut World, story: &str, expected: &[&str]) {
+pub(super) fn expect(world: &mut World, story: &str, expected: &[&str]) {
     world.trace.clear();
     for line in story.lines() {
         tell(world, &format!("{line}\nwait 50ms"));
@@ -48,11 +48,11 @@ fn expect(world: &mut World, story: &str, expected: &[&str]) {
     }
 }
 
-fn call(offer: &str, answer: &str) -> String {
+pub(super) fn call(offer: &str, answer: &str) -> String {
     format!("alice calls +6561234567 {offer}\ncarol answers {answer}\nalice acks")
 }
 
-fn leg_at<'a>(world: &'a World, pop: &str) -> &'a LegParams {
+pub(super) fn leg_at<'a>(world: &'a World, pop: &str) -> &'a LegParams {
     &world.legs[&PopId::new(pop).unwrap()].1
 }
 

@@ -21,6 +21,7 @@ mod lost_legs;
 mod media;
 mod moves;
 mod numbers;
+mod offers;
 mod phone;
 mod prices;
 mod programs;

@@ -52,6 +52,7 @@ fn sends(world: &mut World, peer: &str, is_steady: bool) {
     let event = MediaEvent::Sending { leg: leg(world, "fra1", peer), is_steady };
     let now = world.now;
     pop(world, "fra1").handle_media_event(event, now);
+    world.drain();
     play(world, "wait 100ms");
 }
 

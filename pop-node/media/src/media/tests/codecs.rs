@@ -133,3 +133,21 @@ fn keys_pass_in_any_codec() {
     assert_eq!(forwarded(verdict, &key).2.payload_type, 101);
     assert_eq!(media.quality(LegId(10)).unwrap().codec, Some(Codec::Pcma));
 }
+
+#[test]
+fn packets_above_maxptime_are_made_shorter_and_others_are_relayed() {
+    for codec in [Codec::Pcmu, Codec::G722] {
+        for (max_ms, step) in [(10, 80), (20, 160)] {
+            let (mut media, _, b) = call(&[codec], &[codec]);
+            let mut params = LegParams { max_ptime_ms: Some(max_ms), ..params(codec, 20) };
+            params.codec.ptime_ms = max_ms;
+            media.handle_command(&MediaCommand::SetLeg { leg: b, params }, at(0));
+            let left = heard(&mut media, 50, |_| codec);
+            assert!(left.len() as u32 * max_ms > 900, "{codec:?}: {}", left.len());
+            assert!(
+                left.windows(2).all(|it| it[1].timestamp.wrapping_sub(it[0].timestamp) == step)
+            );
+            assert_eq!(media.counters().transcoded > 0, max_ms == 10);
+        }
+    }
+}
