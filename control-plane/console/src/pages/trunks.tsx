@@ -17,20 +17,32 @@ export const useTrunkIds = () =>
 export const addressOf = ({ host, port }: Trunk) =>
   host ? `${host}${port ? `:${port}` : ""}` : "Inbound only";
 
-/** Shows whether a trunk's carrier has followed a test call to another POP. Phone accounts have no such test. */
+/** Shows whether a trunk's carrier has followed test calls to its standbys. Phone accounts have no such test. */
 export function FailoverStatus({ trunk }: { trunk: Trunk }) {
-  const test = useTrunks().data?.failover_tests?.find((test) => test.trunk_id === trunk.trunk_id);
+  const { failover_tests, failover_proofs } = useTrunks().data ?? {};
+  const test = failover_tests?.find((test) => test.trunk_id === trunk.trunk_id);
+  const proof = failover_proofs?.find((proof) => proof.trunk_id === trunk.trunk_id);
   if (trunk.profile?.phone) return null;
-  const result = test ? (test.proved ? "proved" : "failed") : "unproved";
+  // A control node of 0.4.0 sends no proofs, and only its failures still count.
+  const result = proof?.result ?? (test && !test.proved ? "failed" : "unproved");
+  const missing = [
+    ...(proof?.missing_outbound ?? []).map((pop) => `outbound to ${pop}`),
+    ...(proof?.missing_inbound ?? []).map((pop) => `inbound to ${pop}`),
+  ];
+  const hasTests = Boolean(proof?.tests?.length);
   const details = [
     test && !test.proved && words(test.verdict ?? ""),
-    test && new Date(Number(test.tested_ms)).toJSON().slice(0, 10),
+    test && result !== "unproved" && new Date(Number(test.tested_ms)).toJSON().slice(0, 10),
+    result === "unproved" && proof?.tests?.some((test) => test.expired) && "Expired",
+    result === "unproved" && hasTests && `${plural(missing.length, "test")} missing`,
     trunk.profile?.failover?.reinvite === false && "Calls do not move",
   ];
   return (
     <span class="row">
       <Status {...reportedState(result)} />
-      <span class="muted truncate">{details.filter(Boolean).join(", ")}</span>
+      <span class="muted truncate" title={missing.join(", ")}>
+        {details.filter(Boolean).join(", ")}
+      </span>
     </span>
   );
 }

@@ -80,7 +80,7 @@ impl Proof {
         let directions = self.missing.chunk_by(|one, next| one.direction == next.direction);
         let missing = directions.filter_map(describe).collect::<Vec<_>>().join("; ");
         let expired = match self.tests.iter().any(|test| test.expired) {
-            true => "Earlier tests have expired, because the hosts or the trunk have changed. ",
+            true => "Earlier tests have expired, as they do when the hosts or the trunk change. ",
             false => "",
         };
         Some(format!("{expired}Still to pass: {missing}. Next: {next}"))
