@@ -54,6 +54,7 @@ pub(super) enum Command {
     Say(String, Arc<[Bytes]>),
     GiveUp,
     Press(u64, String),
+    PlayTones(u64, String),
     Hold(u64, bool),
     HangUp(u64),
     HangUpAll,
@@ -321,6 +322,10 @@ impl Shell {
             Command::Press(number, digits) => {
                 let media = self.calls.get_mut(&number).and_then(|call| call.media.as_mut());
                 media.into_iter().for_each(|media| media.talker.dial(&digits));
+            }
+            Command::PlayTones(number, digits) => {
+                let media = self.calls.get_mut(&number).and_then(|call| call.media.as_mut());
+                media.into_iter().for_each(|media| media.talker.play_tones(&digits));
             }
             Command::Hold(number, holds) => self.hold(number, holds, now),
             Command::HangUp(number) => self.hang_up(number, now),

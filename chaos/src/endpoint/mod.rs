@@ -299,6 +299,11 @@ impl Agent {
         self.send(Command::Press(number, digits.to_owned()));
     }
 
+    /// Plays digits as tones of 60 ms, in a call with G.711.
+    pub fn play_tones(&self, number: u64, digits: &str) {
+        self.send(Command::PlayTones(number, digits.to_owned()));
+    }
+
     /// Puts the far side of a call on hold (RFC 3264 §8.4), or takes it back. Done when
     /// [`Live::holding`] says so; what is refused is not tried again.
     pub fn hold(&self, number: u64, holds: bool) {

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use pop_media::codec::{Codec, alaw_encode, dtmf, ulaw_encode};
+use pop_media::rtp::telephone_event;
 use proto::time::Instant;
 
 use super::packet_log::TalkStart;
@@ -35,6 +37,8 @@ pub(super) struct RtpSender {
     due: Instant,
     sent: u64,
     digits: VecDeque<u8>,
+    /// Payloads that are sent in place of the tape's next ones.
+    tones: VecDeque<Bytes>,
     pause: u32,
     event: Option<Event>,
 }
@@ -68,6 +72,7 @@ impl RtpSender {
             due: now,
             sent: 0,
             digits: VecDeque::new(),
+            tones: VecDeque::new(),
             pause: PAUSE_PACKETS,
             event: None,
         }
@@ -78,6 +83,16 @@ impl RtpSender {
         let code = |c: char| "0123456789*#ABCD".find(c).and_then(|at| u8::try_from(at).ok());
         if self.event_type.is_some() {
             self.digits.extend(digits.chars().filter_map(code));
+        }
+    }
+
+    pub(super) fn play_tones(&mut self, digits: &str) {
+        let is_alaw = Some(self.payload_type) == Codec::Pcma.static_payload_type();
+        let encode = if is_alaw { alaw_encode } else { ulaw_encode };
+        for code in digits.chars().filter_map(telephone_event::Event::of_digit) {
+            let tones = (0..480).map(|n| dtmf::sample(code, n, dtmf::RATE));
+            let bytes = Vec::from_iter(tones.chain([0; 480]).map(encode));
+            self.tones.extend(bytes.chunks(160).map(Bytes::copy_from_slice));
         }
     }
 
@@ -143,8 +158,9 @@ impl RtpSender {
         Some(packet)
     }
 
-    fn audio_packet(&self) -> Vec<u8> {
-        let payload = self.tape.get(self.frame).cloned().unwrap_or_default();
+    fn audio_packet(&mut self) -> Vec<u8> {
+        let payload = self.tones.pop_front().or_else(|| self.tape.get(self.frame).cloned());
+        let payload = payload.unwrap_or_default();
         let marker = self.sent == 0;
         self.packet(marker, self.payload_type, self.timestamp, &payload)
     }
@@ -188,8 +204,6 @@ impl RtpSender {
 
 #[cfg(test)]
 mod tests {
-    use pop_media::codec::Codec;
-
     use super::*;
     use crate::endpoint::listener::{Listener, Packet};
 

@@ -23,7 +23,10 @@ const MENU: &str = "languages = ['en', 'de']
 start = { play.en = 'WEB/0.wav', play.de = 'WEB/1.wav', keys.2 = 'sales', seconds = 60 }
 sales = { language = 'de', dial = ['+493023125000'], next = 'message' }
 message = { play.en = 'WEB/2.wav', play.de = 'WEB/3.wav', voicemail = 'MAIL', seconds = 3 }";
-const LATER: &str = "languages = ['en']\nsteps.start.play.en = 'WEB/4.wav'";
+const LATER: &str = "languages = ['en']
+[steps]
+start = { play.en = 'WEB/4.wav', keys.477 = 'extension', seconds = 60 }
+extension.play.en = 'WEB/5.wav'";
 
 /// Runs a command, and waits until all nodes know what it changed.
 async fn operate(mesh: &Mesh, line: &str) -> Result<()> {
@@ -54,6 +57,20 @@ async fn look_as_operator(mesh: &Mesh) -> Result<()> {
     Ok(())
 }
 
+async fn dial_extension_by_tones(agent: &Agent, dial: Dial) -> Result<()> {
+    let number = agent.dial(dial);
+    let greeted = async || {
+        Ok(agent
+            .live()
+            .iter()
+            .any(|call| call.number == number && call.received > 75)
+            .then_some(()))
+    };
+    eventually("the later greeting", TIMEOUT, greeted).await?;
+    agent.play_tones(number, "477");
+    Ok(())
+}
+
 #[test]
 fn a_caller_keeps_his_version_of_the_menu_on_a_new_node_and_leaves_a_message() {
     run(async {
@@ -78,7 +95,8 @@ fn a_caller_keeps_his_version_of_the_menu_on_a_new_node_and_leaves_a_message() {
         store(&mesh, &menu, &web).await?;
         mesh.client().import("de", &[NUMBER.into()]).await?;
         operate(&mesh, "tenants put acme --destinations +4930").await?;
-        operate(&mesh, &format!("trunks put telco --pop fra1 --source {}", site.carrier)).await?;
+        let trunk = "trunks put telco --pop fra1 --set media.inband_dtmf=true --source";
+        operate(&mesh, &format!("{trunk} {}", site.carrier)).await?;
         operate(&mesh, &format!("numbers allocate {NUMBER} --tenant acme --to app/desk")).await?;
 
         let agent = Agent::start(Config {
@@ -109,7 +127,7 @@ fn a_caller_keeps_his_version_of_the_menu_on_a_new_node_and_leaves_a_message() {
         let resumed = async || Ok((received() > before + 75).then_some(()));
         eventually("the new node", TIMEOUT, resumed).await?;
         agent.press(first, "2");
-        agent.dial(dial);
+        dial_extension_by_tones(&agent, dial).await?;
         let ended = async || Ok((agent.open() == 0).then_some(()));
         eventually("the end of both calls", TIMEOUT, ended).await?;
 
@@ -120,7 +138,7 @@ fn a_caller_keeps_his_version_of_the_menu_on_a_new_node_and_leaves_a_message() {
             .flat_map(|report| &report.packet_log)
             .map(|packet_log| prompts.heard(packet_log))
             .collect();
-        assert_eq!(heard, [vec![0, 3], vec![4]]);
+        assert_eq!(heard, [vec![0, 3], vec![4, 5]]);
         receive_after_a_crash(&mut mesh, &mail, &web).await
     });
 }
