@@ -130,6 +130,18 @@ pub struct TicketUpdate {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<String>,
     pub to: Option<MaybeKnown<TransferTarget>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub congestion: Option<MaybeKnown<Congestion>>,
+}
+
+/// What has lacked the capacity for a call, so that the callee's phone has not rung.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Congestion {
+    Carrier,
+    Limit,
+    Unreachable,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,7 +7,7 @@ use pop_core::token::Claims;
 use pop_sip::sip::Status;
 use proto::centre::{AUTO_ANSWER, VOICE, events};
 pub use proto::centre::{
-    Consultation, Monitor, MonitorMode, PartyState, TicketKind, TransferTarget,
+    Congestion, Consultation, Monitor, MonitorMode, PartyState, TicketKind, TransferTarget,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -137,6 +137,8 @@ pub struct Parties {
     /// The SIP status with which that call has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dial_status: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub congestion: Option<Congestion>,
     /// The latest one, also when it is over.
     pub consultation: Option<Consultation>,
     pub monitors: Vec<Monitor>,

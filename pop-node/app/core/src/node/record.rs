@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::saved::{Recording, SavedCall};
 use super::types::ACCOUNTS;
 use crate::call_params::{describe_check, rfc2822};
-use crate::centre::{PartyState, state_of_refusal};
+use crate::centre::{Congestion, PartyState, state_of_refusal};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Status {
@@ -70,6 +70,7 @@ pub(super) struct Record {
     pub(super) status: Status,
     pub(super) answered_unix_ms: Option<u64>,
     pub(super) ended_unix_ms: Option<u64>,
+    pub(super) congestion: Option<Congestion>,
     /// Whether it ended here without its POP, and may go on at a node that was out of reach.
     pub(super) may_have_moved: bool,
     /// Whether it began at another node, which may still have an outdated record.
@@ -136,6 +137,9 @@ impl Record {
         });
         if let Some((fields, check)) = call.as_object_mut().zip(saved.check.as_deref()) {
             fields.extend(describe_check(check));
+        }
+        if let Some((fields, congestion)) = call.as_object_mut().zip(self.congestion) {
+            fields.insert("congestion".to_owned(), json!(congestion));
         }
         call
     }

@@ -45,7 +45,7 @@ use self::record::Message;
 use self::session::Session;
 use self::state::State;
 pub use self::types::{Context, Dial, DialStatus, Effect, Input, Source};
-use crate::centre::{PartyState, state_of_refusal};
+use crate::centre::PartyState;
 pub use crate::document::{Callee, Target};
 use crate::document::{Document, Verb};
 pub use crate::job::{Fault, Job, JobId, Method, Reason, Report};
@@ -222,10 +222,8 @@ impl Program {
             }
             Input::Order { ticket, order } => self.follow_order(&ticket, order),
             Input::AgentCall(call) => self.follow_agent_call(&call),
-            Input::CustomerAnswered => self.follow_customer(PartyState::Active, None),
-            Input::CustomerRefused(status) => {
-                self.follow_customer(state_of_refusal(status), Some(status))
-            }
+            Input::CustomerAnswered => self.follow_customer(PartyState::Active),
+            Input::CustomerRefused(status, congestion) => self.follow_refusal(status, congestion),
             Input::Conference { state, is_recorder } => self.follow_conference(state, is_recorder),
             Input::ConferenceEnded(status) => self.finish_conference(status),
             Input::DialAnswered { .. } | Input::DialEnded { .. } | Input::DialForbidden { .. } => {}

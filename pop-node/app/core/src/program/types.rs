@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use super::{AgentCall, ConferenceState, DialledCall, GuestCall};
 use crate::call_params::CallDetails;
-use crate::centre::{Order, ToRouter};
+use crate::centre::{Congestion, Order, ToRouter};
 use crate::document::Callee;
 use crate::job::{Fault, Job, JobId, Method, Report};
 use crate::sound::Tracks;
@@ -86,7 +86,7 @@ pub enum Input {
     /// The customer of an outbound ticket has answered.
     CustomerAnswered,
     /// The call to that customer has failed, with this SIP status.
-    CustomerRefused(u32),
+    CustomerRefused(u32, Option<Congestion>),
     /// The state of the conference, on joining and after each change, and whether this call records it.
     Conference {
         state: ConferenceState,

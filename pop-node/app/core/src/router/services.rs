@@ -218,6 +218,7 @@ impl Router {
             entered_at: Some(entry.ticket.entered_at),
             result: None,
             to: None,
+            congestion: entry.parties.congestion.map(Into::into),
         }
     }
 

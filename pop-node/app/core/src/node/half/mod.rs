@@ -94,6 +94,7 @@ impl Half {
             status: Status::Ringing,
             answered_unix_ms: None,
             ended_unix_ms: None,
+            congestion: None,
             may_have_moved: false,
             is_resumed: false,
             saved: SavedCall { writer: shared.config.media.seed, ..saved },
@@ -406,8 +407,9 @@ impl Half {
         self.suspended = None;
         self.detach(shared, now);
         self.report_status(status.label(), shared, now);
-        if self.placing.take().is_some() {
-            self.feed(Input::CustomerRefused(self.refusal()), now);
+        if let Some(Placing { congestion, .. }) = self.placing.take() {
+            self.record.congestion = congestion;
+            self.feed(Input::CustomerRefused(self.refusal(), congestion), now);
         }
         self.stop_recordings(shared, now);
         self.feed(Input::Ended, now);

@@ -3,15 +3,16 @@
 
 use std::collections::VecDeque;
 
-use pop_core::call::is_route_failure;
+use pop_core::call::{EndCause, congestion_cause, is_route_failure};
 use pop_sip::sip::Status as SipStatus;
 use proto::call::call_message::Kind;
-use proto::call::{CallBye, CallCancel, CallSetup, ProgramSetup};
+use proto::call::{CallBye, CallCancel, CallReject, CallSetup, ProgramSetup};
 use proto::id::{PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
 use super::Half;
 use crate::call_params::{CallParams, duration_params, progress_params, response_param};
+use crate::centre::Congestion;
 use crate::node::record::{Status, account};
 use crate::node::shared::{Shared, User};
 use crate::program::GuestStage;
@@ -29,6 +30,16 @@ pub(crate) struct Placing {
     answer_by: Instant,
     /// The values of `StatusCallbackEvent`.
     events: Vec<&'static str>,
+    /// Set only while it is certain that the callee has not rung.
+    pub(super) congestion: Option<Congestion>,
+}
+
+fn read_congestion(reject: &CallReject) -> Option<Congestion> {
+    congestion_cause(reject).map(|cause| match cause {
+        EndCause::Rejected => Congestion::Carrier,
+        EndCause::Overload | EndCause::Refused(_) => Congestion::Limit,
+        _ => Congestion::Unreachable,
+    })
 }
 
 impl Placing {
@@ -38,6 +49,8 @@ impl Placing {
         events: Vec<&'static str>,
     ) -> Self {
         Self {
+            // This remains if none of their POPs can be reached.
+            congestion: (!candidates.is_empty()).then_some(Congestion::Unreachable),
             candidates: candidates.into(),
             trunk: None,
             first_response_by: None,
@@ -108,6 +121,7 @@ impl Half {
             ..CallSetup::default()
         };
         placing.trunk = Some(trunk);
+        placing.congestion = None;
         placing.first_response_by = Some(now + FIRST_RESPONSE_TIMEOUT);
         self.owner = Some(shared.open(pop, User::Half(self.key)));
         self.send_to_owner(Kind::Setup(Box::new(setup)), shared);
@@ -150,6 +164,7 @@ impl Half {
                 if !is_route_failure(&reject, trunk, has_rung) {
                     placing.candidates.clear();
                 }
+                placing.congestion = read_congestion(&reject).filter(|_| !has_rung);
                 self.ending = Some(GuestStage::Refused(reject.status));
                 self.try_next(Status::of_refusal(reject.status), shared, now);
             }

@@ -1,7 +1,7 @@
 //! The calls API, always asked at the last node.
 
 use pop_core::node_hint::with_node_hint;
-use proto::call::{CallAnswer, CallProgress, CallReject, Caller, Forwarding};
+use proto::call::{CallAnswer, CallProgress, CallReject, Caller, Cause, Forwarding};
 use proto::control::PhoneKind;
 
 use super::*;
@@ -147,6 +147,39 @@ fn snapshot_with_pbx() -> ViewUpdate {
     let added = [Thing::Trunk(pbx), Thing::Pop(ams1)];
     resources.extend(added.map(|kind| Resource { kind: Some(kind) }));
     update
+}
+
+#[test]
+fn a_placed_call_reports_congestion_only_if_the_callee_has_not_rung() {
+    for (has_rung, status, reason, q850, expected) in [
+        (false, 503, "Service Unavailable", None, Some("carrier")),
+        (false, 480, "Temporarily Unavailable", Some(34), Some("carrier")),
+        (false, 503, "cap_reached", None, Some("limit")),
+        (false, 503, "trunk_full", None, Some("limit")),
+        (false, 503, "trunk_down", None, Some("unreachable")),
+        (false, 408, "unreachable", None, Some("unreachable")),
+        (false, 408, "Request Timeout", None, None),
+        (false, 503, "Service Unavailable", Some(1), None),
+        (false, 500, "Server Internal Error", None, None),
+        (false, 403, "destination_closed", None, None),
+        (true, 503, "Service Unavailable", None, None),
+    ] {
+        let mut world = World::new();
+        world.ask("acme", "Calls", PLACE);
+        if has_rung {
+            let ringing = CallProgress { status: 180, ..CallProgress::default() };
+            world.send_kind(&world.last_opened(), Kind::Progress(ringing));
+        }
+        let cause = |number| Cause { protocol: "Q.850".into(), number, ..Cause::default() };
+        let causes = Vec::from_iter(q850.map(cause));
+        let reject = CallReject { status, reason: reason.into(), causes, ..CallReject::default() };
+        for _each_route in 0..2 {
+            world.send_kind(&world.last_opened(), Kind::Reject(reject.clone()));
+        }
+        let call = world.ask("acme", "Calls/PLACED", "").body;
+        assert!(call["end_time"].is_string(), "{call}");
+        assert_eq!(call["congestion"].as_str(), expected, "{reject:?}");
+    }
 }
 
 #[test]

@@ -5,7 +5,7 @@ use proto::time::Instant;
 
 use super::guests::Role;
 use super::ticket::SavedTicket;
-use crate::centre::{CallState, Order, PartyState, Ticket, ToRouter};
+use crate::centre::{CallState, Congestion, Order, PartyState, Ticket, ToRouter, state_of_refusal};
 use crate::program::{Context, Effect, Program};
 
 /// Leaving the mixer skips what it has buffered, which must not be the customer's first word.
@@ -40,16 +40,29 @@ impl Program {
     /// The agent has answered.
     pub(super) fn call_customer(&mut self) {
         self.handle_answer(self.unix_ms());
-        self.follow_customer(PartyState::Ringing, None);
+        self.follow_customer(PartyState::Ringing);
         self.outbox.push(Effect::CallCustomer);
     }
 
-    pub(in crate::program) fn follow_customer(&mut self, state: PartyState, status: Option<u32>) {
+    pub(in crate::program) fn follow_refusal(
+        &mut self,
+        status: u32,
+        congestion: Option<Congestion>,
+    ) {
+        let saved = self.change_ticket().filter(|saved| saved.current.parties.is_dialling());
+        let Some(saved) = saved else { return };
+        let state = state_of_refusal(status);
+        let parties = &mut saved.current.parties;
+        parties.dial = Some(state);
+        parties.dial_status = (state == PartyState::Failed).then_some(status);
+        parties.congestion = congestion;
+    }
+
+    pub(in crate::program) fn follow_customer(&mut self, state: PartyState) {
         let now = self.unix_ms();
         let saved = self.change_ticket().filter(|saved| saved.current.parties.is_dialling());
         let Some(saved) = saved else { return };
         saved.current.parties.dial = Some(state);
-        saved.current.parties.dial_status = status.filter(|_| state == PartyState::Failed);
         if state == PartyState::Active {
             saved.answered_at = Some(now);
             saved.current.since = now;
