@@ -231,16 +231,16 @@ fn write_event(change: &Change) -> String {
 /// Exchanges changes with the other instances on one PostgreSQL.
 pub async fn share(desk: Arc<Desk>) {
     let instance = new_id();
-    while let Some(url) = desk.store.postgres_url() {
-        let has_moved = async {
-            while desk.store.postgres_url().as_ref() == Some(&url) {
-                tokio::time::sleep(Duration::from_secs(1)).await;
+    loop {
+        let left_server = desk.store.left_server();
+        let Some(url) = desk.store.postgres_url() else { return };
+        // A standby refuses `LISTEN`.
+        if !desk.store.is_read_only() {
+            tokio::select! {
+                _ = receive(&desk, &url, &instance) => {}
+                _ = send(&desk, &instance) => {}
+                () = left_server => {}
             }
-        };
-        tokio::select! {
-            _ = receive(&desk, &url, &instance) => {}
-            _ = send(&desk, &instance) => {}
-            () = has_moved => {}
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
     }

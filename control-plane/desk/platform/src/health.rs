@@ -17,6 +17,7 @@ use crate::roles::Scope;
 use crate::store::older_instance;
 use crate::{App, Desk, journal, new_id};
 
+const READ_ONLY: &str = "the database is read-only, and no writable server was found";
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 const DISK_FAILING: &str = "the disk of the database is full or refuses writes";
 
@@ -159,7 +160,14 @@ fn check_certificate(desk: &Desk) -> Vec<Check<'_>> {
 
 async fn check_database(desk: &Desk) -> Result<String> {
     let mut db = desk.store.write().await?;
-    db.set_meta("checked", &new_id()).await?;
+    let written = db.set_meta("checked", &new_id()).await;
+    if desk.store.is_read_only() {
+        let cause = anyhow!("{}: {READ_ONLY}", desk.store.describe());
+        let fix =
+            "promote a standby, or make the server writable again: desk then follows by itself";
+        return Err(Advice::error(Level::Failure, fix, &cause));
+    }
+    written?;
     let has_older_instance = older_instance::has_served(&mut db).await?;
     db.commit().await?;
     ensure!(!desk.store.is_disk_failing(), DISK_FAILING);
@@ -168,9 +176,11 @@ async fn check_database(desk: &Desk) -> Result<String> {
         let fix = "stop that instance, and restart the others";
         return Err(Advice::error(Level::Failure, fix, &cause));
     }
-    if desk.store.shares_connections {
+    if let Some(url) = desk.store.postgres_url()
+        && !crate::store::delivers_notifications(&url).await?
+    {
         let cause = anyhow!("a pooler in transaction mode keeps live updates from other instances");
-        let fix = "set pool_mode = session for this database in PgBouncer, and restart desk";
+        let fix = "set pool_mode = session for this database in PgBouncer, or connect directly";
         return Err(Advice::error(Level::Warning, fix, &cause));
     }
     Ok(desk.store.describe())
@@ -195,6 +205,7 @@ pub async fn probe(State(desk): State<Arc<Desk>>) -> Response {
     let read = async { desk.store.read().await?.meta("schema").await };
     let problem = match tokio::time::timeout(Duration::from_secs(2), read).await {
         _ if desk.store.is_disk_failing() => DISK_FAILING,
+        _ if desk.store.is_read_only() => READ_ONLY,
         Ok(Ok(_)) => return mesh_host::http::plain(StatusCode::OK, "ok\n"),
         _ => "the database does not answer",
     };

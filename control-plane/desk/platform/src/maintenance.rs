@@ -1,7 +1,7 @@
 //! The work that `desk serve` does besides requests: workers, tasks, deadlines and housekeeping.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use futures_util::future::BoxFuture;
@@ -121,10 +121,16 @@ pub async fn handle_deadlines(desk: &Desk, now: Timestamp) -> Result<()> {
 }
 
 async fn follow_promotion(desk: Arc<Desk>) {
-    loop {
+    let mut probed_at = Instant::now();
+    while desk.store.postgres_url().is_some() {
         tokio::time::sleep(PROBE_INTERVAL).await;
-        // `run` reports that no server is writable.
-        let _ = desk.store.follow_promotion().await;
+        // Each probe is a login, and one address moves only when its service has finished a failover.
+        let is_urgent = desk.config.database.len() > 1 || desk.store.is_read_only();
+        if is_urgent || probed_at.elapsed() >= INTERVAL {
+            probed_at = Instant::now();
+            // `run` reports that no server is writable.
+            let _ = desk.store.follow_promotion().await;
+        }
     }
 }
 

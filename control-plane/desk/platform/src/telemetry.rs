@@ -45,6 +45,10 @@ pub fn start_metrics() -> Result<PrometheusHandle> {
     );
     describe_gauge!("desk_jobs", "Jobs that are pending, retrying or failed");
     describe_gauge!("desk_database_up", "Whether the last write to the database worked");
+    describe_counter!(
+        "desk_database_switches_total",
+        "Times that all connections were replaced, to reach the writable server"
+    );
     for what in [
         "automatic_message",
         "bot_proposal",
@@ -66,6 +70,7 @@ pub fn start_metrics() -> Result<PrometheusHandle> {
         counter!("desk_dropped_total", "what" => what).increment(0);
     }
     counter!("desk_unknown_messages_total").increment(0);
+    counter!("desk_database_switches_total").increment(0);
     Ok(handle)
 }
 
@@ -144,6 +149,10 @@ pub fn count_drop(what: &'static str) {
 
 pub fn set_jobs(state: &'static str, count: i64) {
     gauge!("desk_jobs", "state" => state).set(count as f64);
+}
+
+pub fn count_database_switch() {
+    counter!("desk_database_switches_total").increment(1);
 }
 
 pub fn set_database_up(is_up: bool) {

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Child, Command, Stdio};
 
 use desk_platform::http::websocket;
-use desk_platform::store::args;
+use desk_platform::store::{Store, args, delivers_notifications};
 use desk_platform::{changes, health, now};
 use serde_json::json;
 use tempfile::TempDir;
@@ -13,7 +13,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::providers::{Log, SECRET};
-use super::site::{PHONE, Site, preset, wait_until};
+use super::site::{PHONE, Site, migrated_postgres, new_postgres, preset, wait_until};
 
 /// PgBouncer with its defaults, except for its port, its logins and `pool_mode`.
 struct PgBouncer {
@@ -24,6 +24,10 @@ struct PgBouncer {
 
 impl PgBouncer {
     async fn start(database: &str, mode: &str) -> Self {
+        Self::start_program("/usr/sbin/pgbouncer", database, mode).await
+    }
+
+    async fn start_program(program: &str, database: &str, mode: &str) -> Self {
         let mut url: url::Url = database.parse().unwrap();
         let port = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
         let text = format!(
@@ -35,7 +39,7 @@ impl PgBouncer {
         let path = dir.path().join("pgbouncer.ini");
         std::fs::write(&path, text).unwrap();
         std::fs::set_permissions(dir.path(), Permissions::from_mode(0o755)).unwrap();
-        let mut command = Command::new("/usr/sbin/pgbouncer");
+        let mut command = Command::new(program);
         // It refuses to run as root.
         command.args(rustix::process::geteuid().is_root().then_some("--user=nobody"));
         let process = command.arg(path).stderr(Stdio::null()).spawn();
@@ -83,6 +87,33 @@ async fn on_postgres_a_pooler_that_loses_prepared_statements_is_named_at_each_st
             assert!(error.contains("set pool_mode = session"), "{error}");
         }
     }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
+async fn on_postgres_a_pooler_that_loses_notifications_is_found() {
+    let pooler = PgBouncer::start(&migrated_postgres().await, "transaction").await;
+    assert!(!delivers_notifications(&pooler.url).await.unwrap());
+}
+
+#[tokio::test]
+#[ignore = "long: needs PostgreSQL and a current PgBouncer"]
+async fn long_a_current_pgbouncer_is_healthy_only_in_session_mode() {
+    let program = std::env::var("VOXMESH_PGBOUNCER").expect("use tests/run heavy");
+    for (mode, level) in [("session", health::Level::Ok), ("transaction", health::Level::Warning)] {
+        let pooler = PgBouncer::start_program(&program, &new_postgres().await, mode).await;
+        let keys = Site::start(false).await.dir;
+        let site = Site::open(keys, &pooler.url, &|text| text).await.unwrap();
+        let id = site.contact(json!({ "phones": [PHONE] })).await;
+        assert_eq!(site.search(PHONE).await[0]["id"], id);
+        let findings = health::findings(&site.desk).await;
+        let finding = findings.iter().find(|it| it.subject == "database").unwrap();
+        assert!(finding.level == level, "{mode}: {}", finding.message);
+        assert_eq!(finding.fix.contains("pool_mode = session"), mode == "transaction");
+    }
+    let pooler = PgBouncer::start_program(&program, &migrated_postgres().await, "statement").await;
+    let error = Store::open(std::slice::from_ref(&pooler.url)).await.err().unwrap();
+    assert!(format!("{error:#}").contains("statement pooling mode"), "{error:#}");
 }
 
 /// Refuses every tunnel. Returns its port, and the first line of each connection.

@@ -4,6 +4,7 @@
 //! originals, and the next one copies again.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
@@ -16,6 +17,8 @@ use crate::host::{Layout, Role};
 
 const HEADING: &str = "Storage of desk";
 const PASSWORD: &str = "PGPASSWORD";
+/// desk's unit cannot see these, although `desk copy` can.
+const HIDDEN_DIRECTORIES: [&str; 5] = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"];
 
 #[derive(Args, Clone, Default)]
 #[group(skip)]
@@ -116,6 +119,23 @@ impl Storage {
     }
 }
 
+/// Checks that a service can open the files of TLS that the URLs and the variables name.
+fn check_tls_files(urls: &[String], variables: &Variables, is_system: bool) -> Result<()> {
+    let urls = Vec::from_iter(urls.iter().filter_map(|url| Url::parse(url).ok()));
+    let options = urls.iter().flat_map(|url| url.query_pairs().into_owned());
+    for (name, value) in options.chain(variables.clone()) {
+        let option = name.trim_start_matches("PG").to_lowercase();
+        let is_file = ["sslrootcert", "sslcert", "sslkey"].contains(&option.as_str());
+        let path = Path::new(&value);
+        let is_hidden = is_system && HIDDEN_DIRECTORIES.iter().any(|it| path.starts_with(it));
+        ensure!(
+            !is_file || path.is_absolute() && !is_hidden,
+            "{name}: desk's service cannot open {value}: put the file in /etc/voxmesh, and give its whole path"
+        );
+    }
+    Ok(())
+}
+
 fn percent_decode(text: &str) -> String {
     let text = text.replace('+', "%2B").replace('&', "%26").replace('=', "%3D");
     url::form_urlencoded::parse(text.as_bytes()).map(|(text, _)| text).collect()
@@ -140,6 +160,7 @@ impl Run<'_> {
         }
         let layout = self.host.layout.clone();
         let (urls, variables) = self.storage.parse()?;
+        check_tls_files(&urls, &variables, layout.is_system())?;
         let old = DeskConfig::load(&layout)?;
         let mut arguments = Vec::new();
         // A list with one of the servers in use names other replicas of the same database.
@@ -227,6 +248,20 @@ mod tests {
 
     fn parse(database: &str) -> Result<(Vec<String>, Variables)> {
         Storage { database: Some(database.into()), files: None }.parse()
+    }
+
+    #[test]
+    fn files_of_tls_must_be_where_the_unit_sees_them() {
+        let check = |path: &str, is_system| {
+            let url = format!("postgres://desk@db1/desk?sslmode=verify-full&sslrootcert={path}");
+            let variables = Variables::from([("PGSSLKEY".to_owned(), path.to_owned())]);
+            let of_url = check_tls_files(&[url], &Variables::new(), is_system).is_ok();
+            assert_eq!(of_url, check_tls_files(&[], &variables, is_system).is_ok(), "{path}");
+            of_url
+        };
+        assert!(check("/etc/voxmesh/ca.pem", true) && check("/home/me/ca.pem", false));
+        assert!(!check("/home/me/ca.pem", true) && !check("/tmp/ca.pem", true));
+        assert!(!check("ca.pem", false));
     }
 
     #[test]

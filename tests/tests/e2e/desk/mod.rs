@@ -7,6 +7,7 @@ pub(crate) mod campaigns;
 mod channels;
 mod chat;
 mod console;
+mod database;
 mod diagnosis;
 mod dialling;
 mod domains;

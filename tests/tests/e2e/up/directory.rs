@@ -273,6 +273,14 @@ fn desk_moves_to_postgresql_with_its_users_and_stays_on_sqlite_after_a_failure()
             let first = format!("up --dir {DIR} --admin you@example.com --database {url}");
             let printed = laptop.refused(&format!("{first}-typo"))?;
             expect(&printed, &["postgres-typo", "keeps its old storage"])?;
+            let ca = server.enable_tls().await?;
+            let unknown = laptop.refused(&format!("{first}?sslmode=verify-full"))?;
+            expect(&unknown, &["UnknownIssuer", "add sslrootcert="])?;
+            let options = "?sslmode=verify-full&sslrootcert=/var/lib/user/ca.pem";
+            let missing = laptop.refused(&format!("{first}'{options}'"))?;
+            expect(&missing, &["sslrootcert: /var/lib/user/ca.pem cannot be read"])?;
+            laptop.0.run(&format!("echo '{ca}' > /var/lib/user/ca.pem"))?;
+            let url = format!("{url}{options}");
             laptop.0.refused(&format!("grep ^database {DIR}/desk/desk.toml"))?;
 
             let (mut up, printed) = laptop.up(&format!("--database {url}")).await?;

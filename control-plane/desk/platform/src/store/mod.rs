@@ -4,11 +4,12 @@
 //! has one writing connection: never wait for the network, or begin a second write, inside a write.
 
 mod changes;
-mod disk;
 pub(crate) mod older_instance;
 mod pooler;
 mod pools;
 mod postgres;
+mod primary;
+mod refusals;
 mod row;
 mod sqlite;
 mod tables;
@@ -24,9 +25,10 @@ use serde::de::DeserializeOwned;
 
 use self::changes::Changes;
 pub use self::changes::{Change, Follower};
-use self::disk::Disk;
+pub use self::pooler::delivers_notifications;
 pub use self::pools::Store;
 pub use self::postgres::{is_postgres, new_listener};
+use self::refusals::Refusals;
 use self::row::Rows;
 pub use self::row::{Cell, label, placeholders};
 pub use self::tables::{Folder, Table, Treatment};
@@ -34,7 +36,7 @@ pub use crate::args;
 use crate::ids::{IdKind, TypedId};
 
 /// Migrations only add, so that instances can be upgraded one at a time.
-const MIGRATIONS: [&str; 7] = [
+const MIGRATIONS: [&str; 8] = [
     include_str!("../../../migrations/001.sql"),
     include_str!("../../../migrations/002.sql"),
     include_str!("../../../migrations/003.sql"),
@@ -42,6 +44,7 @@ const MIGRATIONS: [&str; 7] = [
     include_str!("../../../migrations/005.sql"),
     include_str!("../../../migrations/006.sql"),
     include_str!("../../../migrations/007.sql"),
+    include_str!("../../../migrations/008.sql"),
 ];
 pub const SCHEMA_VERSION: usize = MIGRATIONS.len();
 /// A server that is frozen sends no error.
@@ -106,7 +109,7 @@ type SigningKey = Arc<RwLock<Option<hmac::Key>>>;
 /// A connection, or a transaction that is rolled back unless it is committed.
 pub struct Db {
     connection: Connection,
-    disk: Arc<Disk>,
+    refusals: Arc<Refusals>,
     changes: Arc<Changes>,
     signing_key: SigningKey,
     changed: BTreeSet<Change>,
@@ -162,7 +165,7 @@ impl Db {
     ) -> BoxFuture<'a, Result<Rows>> {
         Box::pin(async move {
             let rows = within(QUERY_TIMEOUT, self.connection.execute(sql, args, wants_rows)).await;
-            self.disk.observe(rows)
+            self.refusals.observe(rows)
         })
     }
 
@@ -281,7 +284,7 @@ impl Db {
     /// Commits, and then tells the pages and tasks that the transaction concerns.
     pub async fn commit(self) -> Result<()> {
         let committed = Box::pin(within(QUERY_TIMEOUT, self.connection.commit())).await;
-        self.disk.observe(committed)?;
+        self.refusals.observe(committed)?;
         self.after_commit.into_iter().for_each(|action| action());
         self.changed.into_iter().for_each(|change| self.changes.announce(change));
         Ok(())

@@ -1,13 +1,28 @@
 //! Finds a connection pooler, such as PgBouncer, that is not in session mode.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result};
-use sqlx::{ConnectOptions as _, Connection as _, PgConnection};
+use sqlx::{ConnectOptions as _, Connection as _, Executor as _, PgConnection};
 
-use super::postgres::{options, read_text};
+use super::postgres::{new_listener, options, read_text};
 
-/// Returns whether clients share the server's connections, so that `LISTEN` hears nothing.
-/// Fails if the pooler also loses their prepared statements.
-pub(super) async fn shares_connections(url: &str) -> Result<bool> {
+const NOTIFICATION_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Returns whether `LISTEN` works, which live updates between instances need.
+pub async fn delivers_notifications(url: &str) -> Result<bool> {
+    let mut listener = new_listener(url).await?;
+    listener.listen("desk_check").await?;
+    let mut sender = options(url)?.connect().await?;
+    sender.execute("NOTIFY desk_check").await?;
+    sender.close().await?;
+    let received = tokio::time::timeout(NOTIFICATION_TIMEOUT, listener.recv()).await;
+    Ok(received.ok().transpose()?.is_some())
+}
+
+/// Warns if clients share the server's connections, and fails if the pooler also loses their prepared statements.
+/// It can miss a busy pooler, unlike [`delivers_notifications`], but does not delay the start.
+pub(super) async fn check(url: &str) -> Result<()> {
     let options = options(url)?;
     let mut first = options.connect().await?;
     let mut second = options.connect().await?;
@@ -28,7 +43,13 @@ pub(super) async fn shares_connections(url: &str) -> Result<bool> {
         "a connection pooler in transaction mode loses prepared statements: \
          set pool_mode = session for this database in PgBouncer, or connect directly",
     )?;
-    Ok(is_shared)
+    if is_shared {
+        tracing::warn!(
+            "a connection pooler in transaction mode keeps live updates from other instances: \
+             set pool_mode = session for this database in PgBouncer, or connect directly"
+        );
+    }
+    Ok(())
 }
 
 async fn backend_of(connection: &mut PgConnection) -> Result<String> {

@@ -10,19 +10,21 @@ use serde::de::DeserializeOwned;
 use sqlx::PgPool;
 
 use super::changes::Changes;
-use super::disk::Disk;
-use super::pooler::shares_connections;
-use super::postgres::{describe, find_writable, is_postgres, probe};
+use super::postgres::{describe, is_postgres};
+use super::primary::{self, Primary};
+use super::refusals::Refusals;
 use super::{
-    ACQUIRE_TIMEOUT, Cell, Connection, Db, QUERY_TIMEOUT, SigningKey, args, postgres, sqlite,
-    within,
+    ACQUIRE_TIMEOUT, Cell, Connection, Db, QUERY_TIMEOUT, SigningKey, args, pooler, postgres,
+    sqlite, within,
 };
-use crate::now;
+use crate::{now, telemetry};
 
 const SQLITE_READERS: usize = 8;
 /// Every commit empties the caches of the readers.
 const READER_CACHE_KIB: i64 = 2_000;
 const WRITER_CACHE_KIB: i64 = 16_000;
+/// For the transactions that already run on the right server, as after its restart.
+const DRAIN_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 enum Pool {
@@ -58,23 +60,24 @@ impl Pool {
 
 #[derive(Clone)]
 struct Pools {
-    url: String,
+    primary: Primary,
     readers: Pool,
     writers: Pool,
-    disk: Arc<Disk>,
+    refusals: Arc<Refusals>,
 }
 
 impl Pools {
-    fn new(url: &str) -> Result<Self> {
+    fn new(primary: &Primary) -> Result<Self> {
+        let url = &primary.url;
         let pool = |size, cache_kib| match is_postgres(url) {
             true => postgres::new_pool(url).map(Pool::Postgres),
             false => Ok(Pool::Sqlite(sqlite::Pool::new(url, size, cache_kib))),
         };
         Ok(Self {
-            url: url.to_owned(),
+            primary: primary.clone(),
             readers: pool(SQLITE_READERS, READER_CACHE_KIB)?,
             writers: pool(1, WRITER_CACHE_KIB)?,
-            disk: Arc::default(),
+            refusals: Arc::default(),
         })
     }
 }
@@ -83,8 +86,6 @@ pub struct Store {
     urls: Vec<String>,
     pools: RwLock<Pools>,
     needs_purge: AtomicBool,
-    /// Whether a pooler was in transaction mode at the start.
-    pub shares_connections: bool,
     pub changes: Arc<Changes>,
     signing_key: SigningKey,
 }
@@ -92,18 +93,17 @@ pub struct Store {
 impl Store {
     /// Connects, and applies the migrations that are missing.
     pub async fn open(urls: &[String]) -> Result<Self> {
-        let url = find_writable(urls).await?;
+        let primary = primary::find(urls).await?;
+        let url = &primary.url;
         let unusable = || format!("database: {} cannot be used", describe(url));
-        let shares_connections = is_postgres(url)
-            && Box::pin(within(QUERY_TIMEOUT, shares_connections(url)))
-                .await
-                .with_context(unusable)?;
-        let pools = RwLock::new(Pools::new(url)?);
+        if is_postgres(url) {
+            Box::pin(within(QUERY_TIMEOUT, pooler::check(url))).await.with_context(unusable)?;
+        }
+        let pools = RwLock::new(Pools::new(&primary)?);
         let store = Self {
             urls: urls.to_vec(),
             pools,
             needs_purge: AtomicBool::new(false),
-            shares_connections,
             changes: Arc::default(),
             signing_key: Arc::default(),
         };
@@ -117,19 +117,34 @@ impl Store {
     }
 
     pub fn describe(&self) -> String {
-        describe(&self.pools().url)
+        describe(&self.pools().primary.url)
     }
 
     pub fn postgres_url(&self) -> Option<String> {
-        Some(self.pools().url).filter(|url| is_postgres(url))
+        Some(self.pools().primary.url).filter(|url| is_postgres(url))
     }
 
-    async fn begin(&self, pool: Pool, begin: Option<[&'static str; 2]>) -> Result<Db> {
-        let disk = self.pools().disk;
+    /// Completes when desk has left the server that it uses now.
+    pub(crate) fn left_server(&self) -> impl Future<Output = ()> + use<> {
+        let closed = match self.pools().readers {
+            Pool::Postgres(pool) => Some(pool.close_event()),
+            Pool::Sqlite(_) => None,
+        };
+        async move {
+            match closed {
+                Some(closed) => closed.await,
+                None => std::future::pending().await,
+            }
+        }
+    }
+
+    async fn begin(&self, is_write: bool, begin: Option<[&'static str; 2]>) -> Result<Db> {
+        let Pools { readers, writers, refusals, .. } = self.pools();
+        let pool = if is_write { writers } else { readers };
         let connection = Box::pin(within(QUERY_TIMEOUT, pool.acquire(begin))).await;
         Ok(Db {
-            connection: disk.observe(connection)?,
-            disk,
+            connection: refusals.observe(connection)?,
+            refusals,
             changes: self.changes.clone(),
             signing_key: self.signing_key.clone(),
             changed: BTreeSet::new(),
@@ -139,22 +154,27 @@ impl Store {
 
     /// Returns whether the disk of the current database has refused a write within about a minute.
     pub fn is_disk_failing(&self) -> bool {
-        self.pools().disk.is_failing()
+        self.pools().refusals.is_disk_failing()
+    }
+
+    /// Returns whether the server has refused a write as read-only, and no writable one was found since.
+    pub fn is_read_only(&self) -> bool {
+        self.pools().refusals.is_read_only()
     }
 
     pub async fn read(&self) -> Result<Db> {
-        self.begin(self.pools().readers, None).await
+        self.begin(false, None).await
     }
 
     /// Begins a transaction that sees one state of the database.
     pub async fn snapshot(&self) -> Result<Db> {
         // PostgreSQL overestimates the reports' subqueries, and would compile each for longer than it runs.
         let begin = ["BEGIN", "BEGIN ISOLATION LEVEL REPEATABLE READ; SET LOCAL jit = off"];
-        self.begin(self.pools().readers, Some(begin)).await
+        self.begin(false, Some(begin)).await
     }
 
     pub async fn write(&self) -> Result<Db> {
-        self.begin(self.pools().writers, Some(["BEGIN IMMEDIATE", "BEGIN"])).await
+        self.begin(true, Some(["BEGIN IMMEDIATE", "BEGIN"])).await
     }
 
     /// Commits one statement, and returns the number of changed rows.
@@ -198,26 +218,33 @@ impl Store {
     /// Repeats a purge that readers have prevented.
     pub async fn retry_purge(&self) -> Result<()> {
         if self.needs_purge.swap(false, Ordering::Relaxed) {
-            let is_done = sqlite::truncate_log(self.pools().url).await?;
+            let is_done = sqlite::truncate_log(self.pools().primary.url).await?;
             self.needs_purge.fetch_or(!is_done, Ordering::Relaxed);
         }
         Ok(())
     }
 
-    /// Turns to another server if the current one is no longer the writable one.
+    /// Replaces all connections if they do not lead to the writable server. While there is none, they stay.
     pub async fn follow_promotion(&self) -> Result<()> {
-        let current = self.pools().url;
-        if self.urls.len() < 2 || probe(&current).await.is_ok() {
-            return Ok(());
-        }
-        let others: Vec<_> = self.urls.iter().filter(|url| **url != current).cloned().collect();
-        let url = find_writable(&others).await?;
-        tracing::warn!(database = describe(url), "changed to another database server");
-        let new = Pools::new(url)?;
+        let Pools { primary: current, refusals, .. } = self.pools();
+        let found = match primary::probe(&current.url).await {
+            Ok(found) if found == current && !refusals.is_read_only() => return Ok(()),
+            Ok(found) => found,
+            Err(_) => {
+                let others = self.urls.iter().filter(|url| **url != current.url).cloned();
+                primary::find(&Vec::from_iter(others)).await?
+            }
+        };
+        tracing::warn!(database = describe(&found.url), "reconnecting to the writable server");
+        telemetry::count_database_switch();
+        let new = Pools::new(&found)?;
         let old = std::mem::replace(
             &mut *self.pools.write().unwrap_or_else(PoisonError::into_inner),
             new,
         );
+        if found.url == current.url {
+            tokio::time::sleep(DRAIN_TIME).await;
+        }
         old.readers.close();
         old.writers.close();
         Ok(())

@@ -1,8 +1,8 @@
-//! Connections to PostgreSQL, and the search for the server that is writable.
+//! Connections to PostgreSQL.
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::Result;
 use sqlx::pool::PoolConnection;
 use sqlx::postgres::{PgConnectOptions, PgListener, PgPoolOptions, PgRow};
 use sqlx::{
@@ -13,7 +13,6 @@ use sqlx::{
 use super::row::{Cell, Rows};
 
 const CONNECTIONS_PER_POOL: u32 = 8;
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pool also pings each connection that is returned, so a second ping right after it is wasted.
 const IDLE_BEFORE_PING: Duration = Duration::from_millis(200);
 
@@ -138,30 +137,4 @@ fn read_cells(row: &PgRow) -> sqlx::Result<Vec<Cell>> {
         }
     };
     (0..row.len()).map(read).collect()
-}
-
-pub(super) async fn find_writable(urls: &[String]) -> Result<&String> {
-    let mut failures = Vec::new();
-    let results = futures_util::future::join_all(urls.iter().map(|url| probe(url))).await;
-    for (url, result) in urls.iter().zip(results) {
-        match result {
-            Ok(()) => return Ok(url),
-            Err(error) => failures.push(format!("{}: {error}", describe(url))),
-        }
-    }
-    Err(anyhow!("database: no server is writable: {}", failures.join("; ")))
-}
-
-pub(super) async fn probe(url: &str) -> Result<()> {
-    let probe = async {
-        let mut connection = options(url)?.connect().await?;
-        let is_read_only = read_text(&mut connection, "SHOW transaction_read_only").await?;
-        connection.close().await?;
-        ensure!(is_read_only == "off", "it is a standby");
-        Ok(())
-    };
-    match is_postgres(url) {
-        true => tokio::time::timeout(PROBE_TIMEOUT, probe).await.context("it does not answer")?,
-        false => Ok(()),
-    }
 }
