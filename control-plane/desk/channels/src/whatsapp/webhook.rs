@@ -123,10 +123,26 @@ fn read_customer(number: Option<String>, user: Option<String>, contacts: &[Value
     }
 }
 
+/// Reads the old and the new ids of a customer from a system message, whose `from` is the old number.
+fn read_address_change(message: &Value, contacts: &[Value]) -> Option<(Sender, Sender)> {
+    let system = |name: &str| optional_text(message, &format!("/system/{name}"));
+    let new_user = system("user_id");
+    let new = read_customer(system("wa_id").or(system("new_wa_id")), new_user.clone(), contacts);
+    let old_number = optional_text(message, "/from");
+    let old_user = system("previous_user_id").or(optional_text(message, "/from_user_id"));
+    let mut old = read_customer(old_number.clone(), old_user, contacts);
+    // The envelope may have the new user id already.
+    if old.address == new.address && old_number.is_some() {
+        old = read_customer(old_number, None, &[]);
+    }
+    (!old.address.is_empty() && !new.address.is_empty()).then_some((old, new))
+}
+
 fn read_message(message: &Value, contacts: &[Value], is_echo: bool) -> Update {
     let [number, user] = if is_echo { ["/to", "/to_user_id"] } else { ["/from", "/from_user_id"] };
-    let user = optional_text(message, user).or(optional_text(message, "/system/previous_user_id"));
-    let sender = read_customer(optional_text(message, number), user, contacts);
+    let [number, user] = [number, user].map(|at| optional_text(message, at));
+    let (sender, new_sender) = read_address_change(message, contacts).unzip();
+    let sender = sender.unwrap_or_else(|| read_customer(number, user, contacts));
     let (id, revision, content) = match text(message, "/type") {
         "edit" => {
             let content = read_content(field(message, "/edit/message"));
@@ -137,8 +153,8 @@ fn read_message(message: &Value, contacts: &[Value], is_echo: bool) -> Update {
     };
     let sent_at = integer(message, "/timestamp").map(Timestamp::from_secs);
     let content = Content { sent_at, ..content };
-    Incoming { id: scalar(message, id), sender, content, revision, is_echo, ..Incoming::default() }
-        .into()
+    let id = scalar(message, id);
+    Incoming { id, sender, content, revision, is_echo, new_sender, ..Incoming::default() }.into()
 }
 
 /// Reads that a customer stops or resumes marketing messages.

@@ -25,6 +25,12 @@ pub(super) async fn merge(cx: Context, Id { id }: Id<ContactId>, merge: Merge) -
     db.lock("people").await?;
     let source = Person::open(&mut db, &cx.principal, &id).await?;
     let target = Person::open(&mut db, &cx.principal, &merge.into).await?;
+    check_mergeable(&source, &target)?;
+    link(&cx, &mut db, &cx.principal.id, &source.root, &target.root).await?;
+    cx.commit(db, "contact.merge", &target.root.id).await
+}
+
+fn check_mergeable(source: &Person, target: &Person) -> Result<()> {
     ensure!(source.root.id != target.root.id, invalid("into", "is already the same person"));
     ensure!(
         source.root.is_minor == target.root.is_minor,
@@ -35,9 +41,26 @@ pub(super) async fn merge(cx: Context, Id { id }: Id<ContactId>, merge: Merge) -
         members <= MEMBERS_MAX,
         conflict("LIMIT", format!("a person may have {MEMBERS_MAX} contacts"), "undo other merges")
     );
-    source.root.check_no_hold().and(target.root.check_no_hold())?;
-    link(&cx, &mut db, &cx.principal.id, &source.root, &target.root).await?;
-    cx.commit(db, "contact.merge", &target.root.id).await
+    source.root.check_no_hold().and(target.root.check_no_hold())
+}
+
+impl Person {
+    /// Merges the person of `other` into this one, unless a user could not, or has told them apart.
+    pub(crate) async fn absorb(
+        &self,
+        desk: &Desk,
+        db: &mut Db,
+        actor: &str,
+        other: &ContactId,
+    ) -> Result<()> {
+        let Some(source) = Self::find(db, other).await? else { return Ok(()) };
+        let sql = "SELECT id FROM distinction WHERE contact_id = $1 AND other_id = $2";
+        let is_distinct = db.exists(sql, args![&source.root.id, &self.root.id]).await?;
+        if is_distinct || check_mergeable(&source, self).is_err() {
+            return Ok(());
+        }
+        link(desk, db, actor, &source.root, &self.root).await
+    }
 }
 
 /// Merges one root into another of its class.

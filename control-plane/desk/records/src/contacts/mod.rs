@@ -427,6 +427,36 @@ impl Person {
         desk.store.all(&format!("{query} IN ({ids}) ORDER BY 1"), values).await
     }
 
+    /// Removes the `old` numbers, and adds the first of `new`, which are forms of one locked number, unless a
+    /// contact has it. A contact with a legal hold stays as it is.
+    pub(crate) async fn replace_phone(
+        &self,
+        desk: &Desk,
+        db: &mut Db,
+        old: &[String],
+        new: &[String],
+    ) -> Result<()> {
+        let mut missing = new.first().cloned();
+        for form in new {
+            if find_by_phone(&desk.keys, db, form).await?.is_some() {
+                missing = None;
+            }
+        }
+        for member in self.members() {
+            let Some(member) = Contact::lock(db, &member.id).await? else { continue };
+            let before = member.profile(&desk.keys)?;
+            let kept = before.phones.iter().filter(|it| new.contains(it) || !old.contains(it));
+            let phones = missing.take().into_iter().chain(kept.cloned()).collect();
+            let profile = Profile { phones, ..before.clone() };
+            if profile != before && !member.legal_hold {
+                let claimed = member.claimed_emails(&desk.keys)?;
+                member.update(desk, db, &profile, member.is_minor, &claimed).await?;
+                publish(desk, db, ContactUpdated { contact_id: member.id }).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the hashes of the members' numbers.
     pub async fn phone_hashes(&self, db: &mut Db) -> Result<Vec<String>> {
         let (ids, values) = self.ids();

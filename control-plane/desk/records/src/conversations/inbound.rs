@@ -11,6 +11,7 @@ use desk_platform::store::{Db, args};
 use desk_platform::words::excerpt;
 use desk_platform::{Desk, Timestamp, language, now, telemetry};
 
+use super::address_change::AddressChange;
 use super::attachments::{self, Attachment};
 use super::channel::{Channel, Incoming, Sender, provider_hash};
 use super::dispatch::{dispatch, dispatch_event};
@@ -73,18 +74,9 @@ async fn store(desk: &Desk, channel: &Channel, mut incoming: Incoming) -> Result
     store_files(desk, &mut incoming.content).await?;
     let mut db = desk.store.write().await?;
     let identity = lock_sender(desk, &mut db, channel, &incoming.sender).await?;
-    if let Some(revision) = incoming.revision {
-        let sql = "SELECT id FROM message WHERE provider_id = $1";
-        let id: String = db.one(sql, args![&provider_id]).await?.unwrap_or_default();
-        if let Some((mut conversation, message)) = Message::lock(desk, &mut db, &id).await? {
-            let content = &mut incoming.content;
-            redaction::mask_answer(&mut db, &mut conversation, Some(&message), content, &packs)
-                .await?;
-            revision::apply(desk, &mut db, conversation, message, revision, incoming.content)
-                .await?;
-            return db.commit().await.map(|()| "revised");
-        }
-        revision::replace_unknown(revision, &mut incoming.content);
+    let change = AddressChange::lock(desk, &mut db, channel, &incoming).await?;
+    if revise(desk, &mut db, &provider_id, &mut incoming, &packs).await? {
+        return db.commit().await.map(|()| "revised");
     }
     if is_known(&mut db, &provider_id).await? || mail::filing::is_own(&mut db, &incoming).await? {
         return Ok("duplicate");
@@ -114,14 +106,38 @@ async fn store(desk: &Desk, channel: &Channel, mut incoming: Incoming) -> Result
     }
     conversation.save(&mut db).await?;
     conversation.contact.touch(&mut db).await?;
+    if let Some(change) = change {
+        Box::pin(change.apply(desk, &mut db, channel, &conversation.contact_id)).await?;
+    }
     if let Some(filed) = filed {
         publish(desk, &mut db, filed).await?;
     }
     db.commit().await.map(|()| result)
 }
 
+/// Applies an edit or a deletion. Returns false for any other message, and if the original is unknown.
+async fn revise(
+    desk: &Desk,
+    db: &mut Db,
+    provider_id: &str,
+    incoming: &mut Incoming,
+    packs: &Packs,
+) -> Result<bool> {
+    let Some(revision) = incoming.revision else { return Ok(false) };
+    let content = &mut incoming.content;
+    let sql = "SELECT id FROM message WHERE provider_id = $1";
+    let id: String = db.one(sql, args![provider_id]).await?.unwrap_or_default();
+    let Some((mut conversation, message)) = Message::lock(desk, db, &id).await? else {
+        revision::replace_unknown(revision, content);
+        return Ok(false);
+    };
+    redaction::mask_answer(db, &mut conversation, Some(&message), content, packs).await?;
+    revision::apply(desk, db, conversation, message, revision, std::mem::take(content)).await?;
+    Ok(true)
+}
+
 /// Returns the hash of the sender's identity.
-async fn lock_sender(
+pub(super) async fn lock_sender(
     desk: &Desk,
     db: &mut Db,
     channel: &Channel,

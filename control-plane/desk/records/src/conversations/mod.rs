@@ -3,6 +3,7 @@
 //! Every change locks the row of the contact first. That one lock also covers its cases and flow runs.
 
 pub mod activity;
+mod address_change;
 mod api;
 pub mod attachments;
 pub mod call;

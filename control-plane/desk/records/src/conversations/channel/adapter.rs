@@ -122,6 +122,8 @@ pub struct Incoming {
     pub revision: Option<Revision>,
     /// It was sent to `sender` from the channel's account, by desk or by a colleague.
     pub is_echo: bool,
+    /// The provider reports that `sender` has this address and number from now on.
+    pub new_sender: Option<Sender>,
 }
 
 impl Content {
