@@ -1,6 +1,7 @@
 //! What desk computes for campaigns and for workforce planning. It has no I/O.
 
 pub mod adherence;
+pub mod congestion;
 pub mod erlang;
 pub mod forecast;
 pub mod machines;

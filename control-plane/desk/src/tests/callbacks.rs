@@ -12,6 +12,7 @@ use super::site::{MONDAY, OTHER_PHONE, PHONE, Reply, Site, call, call_id, event,
 
 on_both!(
     a_second_request_keeps_the_place_and_three_misses_end_it,
+    congestion_costs_no_attempt_until_the_carrier_has_refused_five_times,
     a_bad_request_stores_nothing_and_erasure_removes_a_good_one,
     a_call_back_keeps_to_the_customers_hours_and_expires,
     closing_time_takes_waiting_call_backs_from_the_router,
@@ -38,6 +39,19 @@ async fn a_second_request_keeps_the_place_and_three_misses_end_it(site: Site) {
         finish(&site.desk, "second", attempt, "no_answer").await.unwrap();
     }
     assert_eq!(check(&site.desk).await.unwrap(), "0 waiting");
+}
+
+async fn congestion_costs_no_attempt_until_the_carrier_has_refused_five_times(site: Site) {
+    request(&site, "t", PHONE, r#"{"entered_at":1000}"#).await.ok();
+    for number in 1..=15 {
+        assert!(Callbacks::is_open(&site.desk, &format!("t.{number}")).await.unwrap(), "{number}");
+        let end = json!({ "ticket": format!("t.{number}"), "state": "ended", "result": "failed", "congestion": "carrier" });
+        let end = serde_json::from_value(end).unwrap();
+        for _delivery in 0..2 {
+            Callbacks::handle_state(&site.desk, &end).await.unwrap();
+        }
+    }
+    assert!(!Callbacks::is_open(&site.desk, "t.16").await.unwrap());
 }
 
 async fn a_bad_request_stores_nothing_and_erasure_removes_a_good_one(site: Site) {

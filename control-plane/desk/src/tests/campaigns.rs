@@ -5,7 +5,7 @@ use desk_operations::campaigns::dialler;
 use desk_operations::campaigns::outcomes::{Outcome, collect, finish};
 use desk_operations::campaigns::spec::Campaign;
 use desk_platform::store::args;
-use desk_platform::{DAY, HOUR, MINUTE, SECOND, Timestamp, new_id, now, rfc3339};
+use desk_platform::{DAY, HOUR, MINUTE, SECOND, Timestamp, advance_clock, new_id, now, rfc3339};
 use serde_json::{Value, json};
 
 use super::providers::{accept, mock};
@@ -19,6 +19,8 @@ on_both!(
     a_list_that_cannot_be_read_completely_holds_the_campaigns_that_use_it,
     a_resumed_wrap_up_counts_only_for_the_agent_of_the_call,
     events_end_attempts_and_outcomes_decide_the_next,
+    congestion_halves_the_rate_once_for_each_burst_and_the_rate_returns,
+    only_the_carriers_fifth_refusal_in_a_row_costs_an_attempt,
     hours_hold_in_every_zone_through_both_clock_changes,
     a_market_pack_only_tightens_the_rules,
     a_wrong_campaign_names_its_key,
@@ -298,6 +300,59 @@ async fn events_end_attempts_and_outcomes_decide_the_next(site: Site) {
     events.last_mut().unwrap()["data"]["code"] = "Do not call".into();
     site.receive(&events).await;
     assert_eq!(site.ring("a", now() + 6 * HOUR, Outcome::Busy).await, ["+12025550106"]);
+}
+
+/// Dials the leads that are due, and reports congestion for each. Returns their number.
+async fn congest(site: &Site, cause: &str) -> usize {
+    let attempts = site.dial("a", now()).await.unwrap();
+    for attempt in &attempts {
+        let data = json!({
+            "call_id": attempt.id, "app": "line", "direction": "outbound-api", "to": attempt.callee.number,
+            "status": "failed", "congestion": cause, "date_created": rfc3339(now()), "end_time": rfc3339(now()),
+        });
+        site.receive(&[event("program.ended", &attempt.id, data)]).await;
+    }
+    collect(&site.desk, now()).await.unwrap();
+    attempts.len()
+}
+
+async fn congestion_halves_the_rate_once_for_each_burst_and_the_rate_returns(site: Site) {
+    let slowdown = async || site.api.get("/v1/campaigns/a").await["campaign"]["slowdown"].take();
+    let rate = async || slowdown().await["calls_per_minute"].as_u64();
+    for (burst, halved) in [150, 75, 37, 30, 30].into_iter().enumerate() {
+        let leads = format!("+120255501{burst}1\n+120255501{burst}2");
+        site.campaign("a", "hours = '0-24'\nmode = 'predictive'", &leads).await;
+        advance_clock(SECOND / 1_000);
+        assert_eq!(congest(&site, "carrier").await, 2);
+        assert_eq!(rate().await, Some(halved));
+    }
+    assert_eq!(site.leads("a").await, ["10 later congestion"]);
+    let finding = desk_operations::campaigns::check(&site.desk).await.unwrap_err().to_string();
+    assert!(finding.contains("30 calls a minute, because the carrier refuses"), "{finding}");
+    advance_clock(40 * SECOND);
+    assert_eq!(slowdown().await, json!({ "cause": "carrier", "calls_per_minute": 120 }));
+    advance_clock(30 * SECOND);
+    assert_eq!(rate().await, None);
+}
+
+async fn only_the_carriers_fifth_refusal_in_a_row_costs_an_attempt(site: Site) {
+    site.campaign("a", "hours = '0-24'\nmode = 'predictive'\nattempts = 2", WASHINGTON).await;
+    let refuse_after = async |minutes: &[u32], cause| {
+        for &minutes in minutes {
+            advance_clock(minutes * MINUTE - SECOND);
+            assert_eq!(congest(&site, cause).await, 0, "before {minutes} minutes");
+            advance_clock(SECOND);
+            assert_eq!(congest(&site, cause).await, 1, "after {minutes} minutes");
+        }
+        site.rows("lead").await[0]["attempts"].clone()
+    };
+    congest(&site, "carrier").await;
+    assert_eq!(refuse_after(&[1, 4, 16], "carrier").await, 0);
+    assert_eq!(refuse_after(&[64], "carrier").await, 1);
+    assert_eq!(refuse_after(&[60, 1, 4, 16, 16, 16], "limit").await, 1);
+    assert_eq!(refuse_after(&[16], "unreachable").await, 1);
+    assert_eq!(refuse_after(&[16, 64], "carrier").await, 2);
+    assert_eq!(site.leads("a").await, ["1 done failed"]);
 }
 
 async fn hours_hold_in_every_zone_through_both_clock_changes(site: Site) {

@@ -209,6 +209,37 @@ fn no_lead_of_a_predictive_campaign_rings_twice_although_desk_and_nodes_are_kill
 }
 
 #[test]
+fn a_carrier_that_refuses_calls_above_its_rate_slows_a_campaign_and_costs_no_attempt() {
+    run(async {
+        let centre = Centre::open(&["fra1"], 0).await?;
+        let config = Config::new((centre.mesh.site("iad1")?.carrier, 5_060).into());
+        let replies = [0, 100].map(|index| (number(index), Reply::Refuse(503))).into();
+        let _leads = Agent::start(Config { call_rate: Some(2), replies, ..config })?;
+        let _phones = centre.phones("sin1", answer_after(0), &[])?;
+        let _agents = centre.staff(3, Duration::ZERO).await?;
+        for (name, mode, first) in [("notice", "agentless", 0), ("sales", "progressive", 100)] {
+            let settings = format!("mode = '{mode}'\ncalls_per_second = 20");
+            centre.start(name, &settings, (first..first + 8).map(number)).await?;
+            let path = format!("/v1/campaigns/{name}");
+            let is_slow = |view: &Value| view["campaign"]["slowdown"]["cause"] == "carrier";
+            centre.api.wait_until(&path, is_slow).await?;
+            let is_over = |view: &Value| {
+                count_leads(view, "result", "answered") + count_leads(view, "result", "congestion")
+                    == 8
+            };
+            let view = centre.api.wait_until(&path, is_over).await?;
+            assert!(count_leads(&view, "result", "answered") > 0, "{view}");
+            let leads = centre.api.get(&format!("{path}/leads")).await?;
+            for lead in leads["items"].as_array().into_iter().flatten() {
+                assert_eq!(lead["attempts"], u8::from(lead["result"] == "answered"), "{lead}");
+            }
+            centre.order(name, "stop").await?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn no_lead_is_lost_at_a_node_that_is_frozen() {
     run(async {
         let centre = Centre::open(&["fra1", "iad1"], 0).await?;
@@ -370,8 +401,8 @@ pub(crate) async fn finish_call(page: &Page, outcome: &str) -> Result<()> {
 fn a_supervisor_makes_a_campaign_and_an_agent_previews_and_is_connected() {
     run(async {
         let centre = Centre::open(&["fra1"], 60).await?;
-        let leads =
-            centre.phones("iad1", answer_after(300), &[(number(2), answer_after(4_000))])?;
+        let replies = [(number(2), answer_after(4_000)), (number(9), Reply::Refuse(503))];
+        let leads = centre.phones("iad1", answer_after(300), &replies)?;
         let browser = BrowserOptions::new(Engine::Chromium).start(centre.mesh.dir()).await?;
         let page = open(&browser, &centre.desk.link().await?).await?;
         create_in_page(&page, &centre.api).await?;
@@ -417,7 +448,11 @@ fn a_supervisor_makes_a_campaign_and_an_agent_previews_and_is_connected() {
             "Abandoned.*Answering machine.*Do not call",
         )
         .await?;
-        open_a_lead(&page).await
+        open_a_lead(&page).await?;
+
+        centre.start("notice", "mode = 'agentless'", [number(9)].into_iter()).await?;
+        let slow = "Slowed down.*The carrier refuses calls.*No capacity";
+        visit(&page, "desk-campaign-slow", "/campaigns/notice", slow).await
     });
 }
 

@@ -18,6 +18,7 @@ use super::figures::Day;
 use super::lead_list::{self, STATE};
 use super::leads;
 use super::outcomes::Outcome;
+use super::slowdown::Slowdown;
 use super::spec::{Campaign, Mode, PRESET};
 
 pub(super) fn routes(api: &mut Api) {
@@ -80,6 +81,8 @@ struct CampaignSummary {
     free: u32,
     /// Why a running campaign does not dial.
     problem: Option<String>,
+    /// Why it dials more slowly than `calls_per_second` allows.
+    slowdown: Option<Slowdown>,
     today: Day,
 }
 
@@ -108,12 +111,23 @@ struct CampaignView {
 }
 
 async fn summarize(db: &mut Db, document: &Document) -> Result<CampaignSummary> {
-    let Campaign { name, mode, queue, ceiling_percent, .. } =
-        Campaign::parse(&document.name, &document.text)?;
+    let campaign = Campaign::parse(&document.name, &document.text)?;
+    let slowdown = Slowdown::read(db, &campaign).await?;
+    let Campaign { name, mode, queue, ceiling_percent, .. } = campaign;
     let sql = "SELECT is_running, free, problem FROM campaign WHERE id = $1";
     let (is_running, free, problem) = db.one(sql, args![&name]).await?.unwrap_or_default();
     let today = Day::read(db, &name, now()).await?;
-    Ok(CampaignSummary { name, mode, queue, ceiling_percent, is_running, free, problem, today })
+    Ok(CampaignSummary {
+        name,
+        mode,
+        queue,
+        ceiling_percent,
+        is_running,
+        free,
+        problem,
+        slowdown,
+        today,
+    })
 }
 
 async fn list(cx: Context, _: NoParams, _: Empty) -> Result<Campaigns> {

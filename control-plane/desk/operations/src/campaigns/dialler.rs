@@ -27,6 +27,7 @@ use super::do_not_call::Lists;
 use super::figures::Day;
 use super::outcomes::{self, Outcome, read_result};
 use super::placing::TicketData;
+use super::slowdown::Slowdown;
 use super::spec::{Campaign, Mode};
 use super::{placing, preview};
 
@@ -178,6 +179,16 @@ impl Dialler {
                     self.queues.extend(queues.into_iter().map(|it| (it.name.clone(), it)))
                 }
                 Message::Agents { agents, .. } => note_connections(&self.desk, &agents).await?,
+                Message::Ticket(TicketUpdate {
+                    ticket,
+                    result: Some(_),
+                    congestion: Some(cause),
+                    ..
+                }) => {
+                    let mut db = self.desk.store.write().await?;
+                    outcomes::finish_congested(&self.desk, &mut db, &ticket, cause.into()).await?;
+                    db.commit().await?;
+                }
                 // The event of a call that was answered comes at its end.
                 Message::Ticket(TicketUpdate { ticket, result: Some(result), .. })
                     if result != ANSWERED =>
@@ -295,11 +306,13 @@ impl Dialler {
     async fn count_wanted(&mut self, campaign: &Campaign, leaving: u32) -> Result<(u32, bool)> {
         let progress = self.campaigns.entry(campaign.name.clone()).or_default();
         progress.refusal.take_if(|(at, _)| *at + REFUSAL_LIFETIME < now());
-        let rate =
-            f64::from(if progress.refusal.is_some() { 1 } else { campaign.calls_per_second });
-        let step = rate * TICK.as_secs_f64();
-        progress.allowance = (progress.allowance + step).min(step + 1.0);
         let mut db = self.desk.store.read().await?;
+        let slowdown = Slowdown::read(&mut db, campaign).await?;
+        let per_minute = slowdown.map_or(campaign.calls_per_minute(), |it| it.calls_per_minute);
+        let rate = f64::from(per_minute) / 60.0;
+        let step =
+            if progress.refusal.is_some() { rate.min(1.0) } else { rate } * TICK.as_secs_f64();
+        progress.allowance = (progress.allowance + step).min(step + 1.0);
         let day = Day::read(&mut db, &campaign.name, now()).await?;
         let most = (progress.allowance as u32).min(campaign.lines.saturating_sub(day.open));
         if campaign.mode == Mode::Agentless {

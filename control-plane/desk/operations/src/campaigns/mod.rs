@@ -20,6 +20,7 @@ pub mod outcomes;
 pub(crate) mod placing;
 mod preview;
 pub(crate) mod rules;
+mod slowdown;
 pub mod spec;
 
 use std::sync::Arc;
@@ -40,6 +41,7 @@ use desk_records::contacts::events::ContactOptedOut;
 use desk_records::personal_data;
 
 use self::rules::HOLDS;
+use self::slowdown::Slowdown;
 
 const DOCUMENT: DocumentKind = DocumentKind("campaign");
 
@@ -152,6 +154,9 @@ pub async fn check(desk: &Desk) -> Result<String> {
     let mut problems = Vec::new();
     for (name, problem) in &running {
         problems.extend(problem.iter().map(|problem| format!("{name}: {problem}")));
+        let campaign = spec::Campaign::find_or_default(&mut db, name).await?;
+        let slowdown = Slowdown::read(&mut db, &campaign).await?;
+        problems.extend(slowdown.map(|slowdown| format!("{name}: {}", slowdown.describe())));
         for rule in db.all::<String>(&sql, args![name]).await? {
             problems.push(format!("{name}: a market pack holds leads with {rule}"));
         }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use desk_core::congestion::FreeRetry;
 use desk_platform::events::publish;
 use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Db, args, label};
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::do_not_call;
+use super::slowdown::{Cause, Slowdown};
 use super::spec::{Campaign, Disposition, Mode};
 
 /// After these times without an event, the result is `unknown`. A later event corrects that.
@@ -73,6 +75,7 @@ struct OpenAttempt {
     result: Option<Outcome>,
     call_id: Option<CallId>,
     status: Option<String>,
+    congestion: Option<Cause>,
     ended_at: Option<Timestamp>,
     ticket_result: Option<String>,
     wait_ms: Option<i64>,
@@ -100,6 +103,7 @@ impl OpenAttempt {
         let is_overdue = self.ended_at.unwrap_or(self.placed_at) + timeout < now;
         let ticket = self.ticket_result.as_deref().filter(|result| *result != "lost");
         match (self.mode, ticket, self.status.as_deref()) {
+            _ if self.congestion.is_some() => Some(Outcome::NotDialled),
             (Mode::Predictive, Some("answered"), _) => Some(Outcome::Answered),
             (Mode::Predictive, Some(_), _) => Some(Outcome::Abandoned),
             // The ticket's event may still come.
@@ -125,7 +129,7 @@ pub(super) async fn set_call(db: &mut Db, id: &str, call: &str) -> Result<()> {
 pub async fn collect(desk: &Desk, now: Timestamp) -> Result<()> {
     // Without the answer of the calls API, the call is the first to the lead since the attempt.
     let sql = "SELECT a.id, a.campaign, a.mode, a.placed_at, a.connected_at, a.result, COALESCE(call.id, t.call_id, a.call_id) AS call_id, \
-        call.status, call.ended_at, t.result AS ticket_result, t.wait_ms FROM attempt AS a \
+        call.status, call.congestion, call.ended_at, t.result AS ticket_result, t.wait_ms FROM attempt AS a \
         LEFT JOIN call ON call.id = COALESCE(a.call_id, (SELECT id FROM call AS c WHERE c.contact_id = a.contact_id \
           AND a.ticket_id IS NULL AND c.is_outbound = 1 AND c.started_at BETWEEN a.placed_at - 2000 AND a.placed_at + 30000 LIMIT 1)) \
         LEFT JOIN ticket AS t ON t.id = COALESCE(a.ticket_id, 'CA' || call.id || '-1') \
@@ -148,6 +152,10 @@ pub async fn collect(desk: &Desk, now: Timestamp) -> Result<()> {
         if let Some(call) = &attempt.call_id {
             set_call(&mut db, &attempt.id, call).await?;
         }
+        if let Some(cause) = attempt.congestion {
+            finish_congested(desk, &mut db, &attempt.id, cause).await?;
+            continue;
+        }
         let campaign = Campaign::find(&mut db, &attempt.campaign).await?;
         let limit = campaign.map_or(i64::MAX, |it| millis(it.connect_s * SECOND));
         let is_waited = attempt.mode == Mode::Predictive && outcome == Outcome::Answered;
@@ -157,6 +165,28 @@ pub async fn collect(desk: &Desk, now: Timestamp) -> Result<()> {
         finish(desk, &mut db, &attempt.id, outcome).await?;
     }
     db.commit().await
+}
+
+/// Ends an attempt that was refused for want of capacity, and slows its campaign down.
+pub(super) async fn finish_congested(
+    desk: &Desk,
+    db: &mut Db,
+    id: &str,
+    cause: Cause,
+) -> Result<()> {
+    let sql = "SELECT a.campaign, placed_at, lead.id, COALESCE(congestions, 0) FROM attempt AS a \
+        LEFT JOIN lead ON lead.id = lead_id AND attempt_id = a.id \
+        WHERE a.id = $1 AND (a.result IS NULL OR a.result = 'unknown')";
+    let open: Option<(String, Timestamp, Option<String>, u32)> = db.one(sql, args![id]).await?;
+    let Some((campaign, placed_at, lead, earlier)) = open else { return Ok(()) };
+    let campaign = Campaign::find_or_default(db, &campaign).await?;
+    Slowdown::store(db, &campaign, cause, placed_at).await?;
+    let Some(retry) = FreeRetry::after(earlier, cause == Cause::Carrier) else {
+        return finish(desk, db, id, Outcome::Failed).await;
+    };
+    finish(desk, db, id, Outcome::NotDialled).await?;
+    let sql = "UPDATE lead SET congestions = $2, result = 'congestion', ready_at = $3, due_at = $3 WHERE id = $1";
+    db.run(sql, args![&lead, i64::from(retry.refusals), now() + retry.pause]).await.map(drop)
 }
 
 /// Only `unknown` is corrected, and an answer that turns out to be a machine's.
@@ -236,7 +266,7 @@ async fn plan_next(desk: &Desk, db: &mut Db, row: Row) -> Result<()> {
     let at = (minutes > 0).then(|| now() + minutes * MINUTE);
     let next = "CASE WHEN attempts < $5 THEN $4 END";
     let sql = format!(
-        "UPDATE lead SET result = $3, ready_at = {next}, due_at = {next} WHERE id = $1 AND attempt_id = $2"
+        "UPDATE lead SET result = $3, congestions = 0, ready_at = {next}, due_at = {next} WHERE id = $1 AND attempt_id = $2"
     );
     db.run(&sql, args![&row.lead_id, &row.id, label(&outcome), at, i64::from(campaign.attempts)])
         .await?;

@@ -94,6 +94,7 @@ pub struct CallReport {
     /// A word of the calls API, or the SIP status of a CDR.
     #[serde(default)]
     status: Value,
+    congestion: Option<String>,
     stir: Option<Stir>,
     screening: Option<Screening>,
 }
@@ -162,7 +163,8 @@ pub async fn store_call(
     db.run(sql, values).await?;
     store_check(db, report).await?;
     if let Some(status) = report.status.as_str().filter(|_| matches!(source, Source::ProgramEnd)) {
-        db.run("UPDATE call SET status = $2 WHERE id = $1", args![call_id, status]).await?;
+        let sql = "UPDATE call SET status = $2, congestion = $3 WHERE id = $1";
+        db.run(sql, args![call_id, status, &report.congestion]).await?;
     }
     if known.is_none() {
         recordings::follow_contact(desk, db, call_id).await?;

@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
+use desk_core::congestion::FreeRetry;
 use desk_platform::error::{conflict, invalid};
 use desk_platform::health::Level;
 use desk_platform::http::raw_routes;
@@ -130,7 +131,7 @@ async fn withdraw(_: &Desk, db: &mut Db, event: &ContactOptedOut) -> Result<()> 
 pub async fn finish(desk: &Desk, id: &str, attempt: i64, result: &str) -> Result<()> {
     // `unknown` is a call that ended while the router changed. It may have been answered.
     let due_at = (!matches!(result, "answered" | "unknown")).then(|| now() + RETRY_DELAY);
-    let sql = "UPDATE callback SET attempt = $2 + 1, result = $3, is_taken = 0, \
+    let sql = "UPDATE callback SET attempt = $2 + 1, result = $3, is_taken = 0, congestions = 0, \
                due_at = CASE WHEN attempt - holds < $5 THEN CAST($4 AS BIGINT) END WHERE id = $1 AND attempt = $2";
     let mut db = desk.store.write().await?;
     db.run(sql, args![id, attempt, result, due_at, ATTEMPTS_MAX]).await?;
@@ -143,6 +144,25 @@ pub async fn finish(desk: &Desk, id: &str, attempt: i64, result: &str) -> Result
     db.run(sql, args![now() - 7 * DAY]).await?;
     db.commit().await?;
     desk_platform::telemetry::count_callback(result);
+    Ok(())
+}
+
+/// Ends a call that was refused for want of capacity. Like a hold, it takes a ticket's number and no attempt.
+async fn finish_congested(
+    desk: &Desk,
+    id: &str,
+    attempt: i64,
+    is_from_carrier: bool,
+) -> Result<()> {
+    let earlier =
+        desk.store.one("SELECT congestions FROM callback WHERE id = $1", args![id]).await?;
+    let Some(retry) = FreeRetry::after(earlier.unwrap_or(0), is_from_carrier) else {
+        return finish(desk, id, attempt, "failed").await;
+    };
+    let sql = "UPDATE callback SET attempt = $2 + 1, holds = holds + 1, congestions = $3, result = 'congestion', \
+               is_taken = 0, due_at = $4 WHERE id = $1 AND attempt = $2 AND due_at IS NOT NULL";
+    desk.store.run(sql, args![id, attempt, i64::from(retry.refusals), now() + retry.pause]).await?;
+    desk_platform::telemetry::count_callback("congestion");
     Ok(())
 }
 

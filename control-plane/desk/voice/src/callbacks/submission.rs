@@ -7,9 +7,9 @@ use desk_platform::store::args;
 use desk_platform::{Desk, MINUTE, now};
 use desk_records::contacts::Contact;
 use desk_records::ids::ContactId;
-use proto::centre::{Dial, Put, TicketState, TicketUpdate, VOICE};
+use proto::centre::{Congestion, Dial, Put, TicketState, TicketUpdate, VOICE};
 
-use super::{CallbackRequest, finish};
+use super::{CallbackRequest, finish, finish_congested};
 
 pub struct Callbacks;
 
@@ -47,7 +47,11 @@ impl Tickets for Callbacks {
 
     async fn handle_state(desk: &Desk, update: &TicketUpdate) -> Result<Next> {
         let (id, attempt) = read_ticket(&update.ticket);
-        if update.state == TicketState::Ended {
+        let is_over = update.state == TicketState::Ended;
+        if let Some(cause) = update.congestion.as_ref().filter(|_| is_over) {
+            finish_congested(desk, id, attempt, cause.known() == Some(&Congestion::Carrier))
+                .await?;
+        } else if is_over {
             finish(desk, id, attempt, update.result.as_deref().unwrap_or_default()).await?;
         } else {
             // An error would close the socket, and the router is to keep its tickets while the database is down.

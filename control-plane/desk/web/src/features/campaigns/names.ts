@@ -1,6 +1,6 @@
 import type { State } from "ui";
 import type { Schemas } from "../../platform/api";
-import { percent } from "../../platform/format";
+import { count, percent } from "../../platform/format";
 import { t } from "../../platform/language";
 
 export type Campaign = Schemas["CampaignSummary"];
@@ -13,9 +13,19 @@ export const modeName = (mode: Campaign["mode"]) =>
     agentless: t("Agentless"),
   })[mode];
 
-export function stateOf({ is_running, problem }: Campaign): State {
+export function stateOf({ is_running, problem, slowdown }: Campaign): State {
   if (!is_running) return { tone: "idle", word: t("Stopped") };
-  return problem ? { tone: "danger", word: t("Not dialling") } : { tone: "ok", word: t("Running") };
+  if (problem) return { tone: "danger", word: t("Not dialling") };
+  return slowdown ? { tone: "warn", word: t("Slowed down") } : { tone: "ok", word: t("Running") };
+}
+
+export function explainSlowdown({ cause, calls_per_minute }: Schemas["Slowdown"]): string {
+  const why = {
+    carrier: t("The carrier refuses calls, perhaps because they come too fast."),
+    limit: t("A cap or a trunk's limit is reached."),
+    unreachable: t("The carrier cannot be reached."),
+  }[cause];
+  return `${why} ${t("Calls per minute for now: {0}. Leads lose no attempt.", count(calls_per_minute))}`;
 }
 
 export const abandonment = ({ today }: Campaign) =>
@@ -31,6 +41,7 @@ export function outcomeName(result: string): string {
     no_answer: t("No answer"),
     failed: t("The call failed"),
     not_dialled: t("Not dialled"),
+    congestion: t("No capacity"),
     do_not_call: t("On a do-not-call list"),
     no_consent: t("No consent"),
     attempt_limit: t("Too many attempts"),

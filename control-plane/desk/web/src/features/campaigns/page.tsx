@@ -11,7 +11,14 @@ import { Loaded, Page } from "../../platform/page";
 import { CampaignEditor } from "../settings/documents";
 import { LeadCounts, LeadList } from "./leads";
 import { StartStop } from "./list";
-import { abandonment, type Campaign, modeName, outcomeName, stateOf } from "./names";
+import {
+  abandonment,
+  type Campaign,
+  explainSlowdown,
+  modeName,
+  outcomeName,
+  stateOf,
+} from "./names";
 
 function Today({ campaign }: { campaign: Campaign }) {
   const { today, mode, ceiling_percent, free } = campaign;
@@ -112,6 +119,9 @@ function Overview({ id }: { id: string }) {
         {({ campaign, leads }) => (
           <>
             {campaign.problem && <Callout tone="danger">{campaign.problem}</Callout>}
+            {campaign.slowdown && (
+              <Callout tone="warn">{explainSlowdown(campaign.slowdown)}</Callout>
+            )}
             {campaign.today.is_suspended && (
               <Callout tone="warn">
                 {t("A call was connected late. For five minutes, each call has a free agent.")}

@@ -9,6 +9,7 @@ export const catalogue: Catalogue = {
     "تأخر توصيل مكالمة. لمدة خمس دقائق، يُخصَّص لكل مكالمة وكيل متاح.",
   "A campaign calls a list of leads, within their hours and for your agents.":
     "تتصل الحملة بقائمة عملاء محتملين في أوقاتهم المناسبة، وتوصلهم بوكلائك.",
+  "A cap or a trunk's limit is reached.": "تم بلوغ سقف الاستخدام أو حد خط الربط.",
   "A connector shows data of a CRM or ERP beside each call. A webhook sends events to your server.":
     "يعرض الموصّل بيانات نظام CRM أو ERP بجانب كل مكالمة. ويرسل الويب هوك الأحداث إلى خادمك.",
   "A consultation was requested.": "طُلبت استشارة.",
@@ -159,6 +160,8 @@ export const catalogue: Catalogue = {
   "Business hours": "ساعات الدوام",
   Busy: "مشغول",
   "By day": "حسب اليوم",
+  "Calls per minute for now: {0}. Leads lose no attempt.":
+    "المكالمات في الدقيقة حاليًا: {0}. لا تُحتسب أي محاولة.",
   "CSV or Excel file": "ملف CSV أو Excel",
   Call: "مكالمة",
   "Call a number": "الاتصال برقم",
@@ -635,6 +638,7 @@ export const catalogue: Catalogue = {
   "No application node is running.": "لا تعمل أي عقدة تطبيق.",
   "No call has ended in this period": "لم تنتهِ أي مكالمة في هذه الفترة",
   "No calls to {0}": "لا يمكن الاتصال بـ {0}",
+  "No capacity": "لا توجد سعة",
   "No change": "بلا تغيير",
   "No consent": "بلا موافقة",
   "No conversation fits the filters": "لا توجد محادثة تطابق عوامل التصفية",
@@ -889,6 +893,7 @@ export const catalogue: Catalogue = {
   "Rows that were left out: {0}.": "الصفوف المستبعدة: {0}.",
   "Rule “{0}”": "القاعدة «{0}»",
   Running: "قيد التشغيل",
+  "Slowed down": "تم إبطاؤها",
   "SMS segments: {0}": "أجزاء SMS: {0}",
   Said: "قيلت",
   Satisfaction: "الرضا",
@@ -1037,6 +1042,9 @@ export const catalogue: Catalogue = {
   "The call failed": "فشلت المكالمة",
   "The call to {0} could not be connected.": "تعذّر توصيل المكالمة إلى {0}.",
   "The caller rated it {0} of 5.": "قيّمها المتصل بـ {0} من 5.",
+  "The carrier cannot be reached.": "يتعذر الوصول إلى شركة الاتصالات.",
+  "The carrier refuses calls, perhaps because they come too fast.":
+    "ترفض شركة الاتصالات المكالمات، ربما لأنها تصل بسرعة كبيرة.",
   "The character set was missing or wrong. It was read as {0}.":
     "كان ترميز الأحرف مفقودًا أو خاطئًا. قُرئت بترميز {0}.",
   "The connection to {0} was lost.": "انقطع الاتصال بـ {0}.",

@@ -9,6 +9,8 @@ export const catalogue: Catalogue = {
     "Ein Anruf wurde verspätet verbunden. Fünf Minuten lang steht für jeden Anruf ein freier Agent bereit.",
   "A campaign calls a list of leads, within their hours and for your agents.":
     "Eine Kampagne ruft für Ihre Agenten eine Liste von Leads zu deren Anrufzeiten an.",
+  "A cap or a trunk's limit is reached.":
+    "Eine Obergrenze oder das Limit eines Trunks ist erreicht.",
   "A connector shows data of a CRM or ERP beside each call. A webhook sends events to your server.":
     "Ein Konnektor zeigt neben jedem Anruf Daten aus einem CRM oder ERP. Ein Webhook sendet Ereignisse an Ihren Server.",
   "A consultation was requested.": "Eine Rückfrage wurde angefordert.",
@@ -160,6 +162,8 @@ export const catalogue: Catalogue = {
   "Business hours": "Geschäftszeiten",
   Busy: "Besetzt",
   "By day": "Nach Tag",
+  "Calls per minute for now: {0}. Leads lose no attempt.":
+    "Anrufe pro Minute vorerst: {0}. Das kostet keinen Versuch.",
   "CSV or Excel file": "CSV- oder Excel-Datei",
   Call: "Anruf",
   "Call a number": "Nummer anrufen",
@@ -650,6 +654,7 @@ export const catalogue: Catalogue = {
   "No application node is running.": "Es läuft kein Anwendungsknoten.",
   "No call has ended in this period": "In diesem Zeitraum endete kein Anruf",
   "No calls to {0}": "Keine Anrufe an {0}",
+  "No capacity": "Keine Kapazität",
   "No change": "Keine Änderung",
   "No consent": "Keine Einwilligung",
   "No conversation fits the filters": "Keine Konversation passt zu den Filtern",
@@ -907,6 +912,7 @@ export const catalogue: Catalogue = {
   "Rows that were left out: {0}.": "Ausgelassene Zeilen: {0}.",
   "Rule “{0}”": "Regel „{0}“",
   Running: "Läuft",
+  "Slowed down": "Verlangsamt",
   "SMS segments: {0}": "SMS-Segmente: {0}",
   Said: "Gesagt",
   Satisfaction: "Zufriedenheit",
@@ -1059,6 +1065,9 @@ export const catalogue: Catalogue = {
   "The call failed": "Der Anruf ist fehlgeschlagen",
   "The call to {0} could not be connected.": "Der Anruf an {0} konnte nicht verbunden werden.",
   "The caller rated it {0} of 5.": "Der Anrufer hat mit {0} von 5 bewertet.",
+  "The carrier cannot be reached.": "Der Carrier ist nicht erreichbar.",
+  "The carrier refuses calls, perhaps because they come too fast.":
+    "Der Carrier weist Anrufe ab, vielleicht weil sie zu schnell kommen.",
   "The character set was missing or wrong. It was read as {0}.":
     "Der Zeichensatz fehlte oder war falsch. Gelesen als {0}.",
   "The connection to {0} was lost.": "Die Verbindung zu {0} wurde unterbrochen.",

@@ -9,6 +9,7 @@ export const catalogue: Catalogue = {
     "Una llamada se conectó tarde. Durante cinco minutos, cada llamada tiene un agente libre.",
   "A campaign calls a list of leads, within their hours and for your agents.":
     "Una campaña llama a una lista de contactos, dentro de su horario y para sus agentes.",
+  "A cap or a trunk's limit is reached.": "Se alcanzó un tope o el límite de un troncal.",
   "A connector shows data of a CRM or ERP beside each call. A webhook sends events to your server.":
     "Un conector muestra datos de un CRM o ERP junto a cada llamada. Un webhook envía eventos a su servidor.",
   "A consultation was requested.": "Se solicitó una consulta.",
@@ -160,6 +161,8 @@ export const catalogue: Catalogue = {
   "Business hours": "Horario de atención",
   Busy: "Ocupado",
   "By day": "Por día",
+  "Calls per minute for now: {0}. Leads lose no attempt.":
+    "Llamadas por minuto por ahora: {0}. No se pierde ningún intento.",
   "CSV or Excel file": "Archivo CSV o Excel",
   Call: "Llamada",
   "Call a number": "Llamar a un número",
@@ -645,6 +648,7 @@ export const catalogue: Catalogue = {
   "No application node is running.": "No hay ningún nodo de aplicaciones en marcha.",
   "No call has ended in this period": "Ninguna llamada terminó en este periodo",
   "No calls to {0}": "Sin llamadas al {0}",
+  "No capacity": "Sin capacidad",
   "No change": "Sin cambios",
   "No consent": "Sin consentimiento",
   "No conversation fits the filters": "Ninguna conversación cumple los filtros",
@@ -901,6 +905,7 @@ export const catalogue: Catalogue = {
   "Rows that were left out: {0}.": "Filas omitidas: {0}.",
   "Rule “{0}”": "Regla «{0}»",
   Running: "En marcha",
+  "Slowed down": "Ralentizada",
   "SMS segments: {0}": "Segmentos de SMS: {0}",
   Said: "Dicho",
   Satisfaction: "Satisfacción",
@@ -1051,6 +1056,9 @@ export const catalogue: Catalogue = {
   "The call failed": "La llamada falló",
   "The call to {0} could not be connected.": "No se pudo establecer la llamada a {0}.",
   "The caller rated it {0} of 5.": "La persona la valoró con {0} de 5.",
+  "The carrier cannot be reached.": "No se puede contactar con el operador.",
+  "The carrier refuses calls, perhaps because they come too fast.":
+    "El operador rechaza llamadas, quizá porque llegan demasiado rápido.",
   "The character set was missing or wrong. It was read as {0}.":
     "El juego de caracteres faltaba o era incorrecto. Se leyó como {0}.",
   "The connection to {0} was lost.": "Se perdió la conexión con {0}.",

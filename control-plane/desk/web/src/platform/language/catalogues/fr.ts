@@ -9,6 +9,7 @@ export const catalogue: Catalogue = {
     "Un appel a été connecté en retard. Pendant cinq minutes, chaque appel dispose d’un agent libre.",
   "A campaign calls a list of leads, within their hours and for your agents.":
     "Une campagne appelle une liste de prospects, dans leurs horaires et pour vos agents.",
+  "A cap or a trunk's limit is reached.": "Un plafond ou la limite d’un trunk est atteint.",
   "A connector shows data of a CRM or ERP beside each call. A webhook sends events to your server.":
     "Un connecteur affiche les données d’un CRM ou d’un ERP à côté de chaque appel. Un webhook envoie des événements à votre serveur.",
   "A consultation was requested.": "Une consultation a été demandée.",
@@ -160,6 +161,8 @@ export const catalogue: Catalogue = {
   "Business hours": "Heures ouvrées",
   Busy: "Occupé",
   "By day": "Par jour",
+  "Calls per minute for now: {0}. Leads lose no attempt.":
+    "Appels par minute pour l’instant : {0}. Aucune tentative n’est perdue.",
   "CSV or Excel file": "Fichier CSV ou Excel",
   Call: "Appel",
   "Call a number": "Appeler un numéro",
@@ -649,6 +652,7 @@ export const catalogue: Catalogue = {
   "No application node is running.": "Aucun nœud applicatif n’est en service.",
   "No call has ended in this period": "Aucun appel terminé sur cette période",
   "No calls to {0}": "Pas d’appels vers le {0}",
+  "No capacity": "Pas de capacité",
   "No change": "Aucun changement",
   "No consent": "Sans consentement",
   "No conversation fits the filters": "Aucune conversation ne correspond aux filtres",
@@ -905,6 +909,7 @@ export const catalogue: Catalogue = {
   "Rows that were left out: {0}.": "Lignes ignorées : {0}.",
   "Rule “{0}”": "Règle « {0} »",
   Running: "En marche",
+  "Slowed down": "Ralentie",
   "SMS segments: {0}": "Segments SMS : {0}",
   Said: "Dit",
   Satisfaction: "Satisfaction",
@@ -1056,6 +1061,9 @@ export const catalogue: Catalogue = {
   "The call failed": "L’appel a échoué",
   "The call to {0} could not be connected.": "L’appel vers {0} n’a pas abouti.",
   "The caller rated it {0} of 5.": "L’appelant a donné la note de {0} sur 5.",
+  "The carrier cannot be reached.": "L’opérateur est injoignable.",
+  "The carrier refuses calls, perhaps because they come too fast.":
+    "L’opérateur refuse des appels, peut-être parce qu’ils arrivent trop vite.",
   "The character set was missing or wrong. It was read as {0}.":
     "Le jeu de caractères était absent ou incorrect. Le texte a été lu en {0}.",
   "The connection to {0} was lost.": "La connexion à {0} a été perdue.",

@@ -9,6 +9,7 @@ export const catalogue: Catalogue = {
     "Ada panggilan yang terlambat tersambung. Selama lima menit, tiap panggilan mendapat agen yang tersedia.",
   "A campaign calls a list of leads, within their hours and for your agents.":
     "Kampanye menelepon daftar prospek untuk agen Anda, pada jam yang diizinkan.",
+  "A cap or a trunk's limit is reached.": "Batas pemakaian atau batas trunk telah tercapai.",
   "A connector shows data of a CRM or ERP beside each call. A webhook sends events to your server.":
     "Konektor menampilkan data CRM atau ERP di samping tiap panggilan. Webhook mengirim peristiwa ke server Anda.",
   "A consultation was requested.": "Konsultasi diminta.",
@@ -160,6 +161,8 @@ export const catalogue: Catalogue = {
   "Business hours": "Jam kerja",
   Busy: "Sibuk",
   "By day": "Per hari",
+  "Calls per minute for now: {0}. Leads lose no attempt.":
+    "Panggilan per menit untuk sementara: {0}. Jatah percobaan tidak berkurang.",
   "CSV or Excel file": "File CSV atau Excel",
   Call: "Panggilan",
   "Call a number": "Panggil nomor",
@@ -642,6 +645,7 @@ export const catalogue: Catalogue = {
   "No application node is running.": "Tidak ada node aplikasi yang berjalan.",
   "No call has ended in this period": "Tidak ada panggilan yang berakhir pada periode ini",
   "No calls to {0}": "Tidak dapat menelepon {0}",
+  "No capacity": "Kapasitas penuh",
   "No change": "Tidak berubah",
   "No consent": "Tanpa persetujuan",
   "No conversation fits the filters": "Tidak ada percakapan yang cocok dengan filter",
@@ -898,6 +902,7 @@ export const catalogue: Catalogue = {
   "Rows that were left out: {0}.": "Baris yang dilewati: {0}.",
   "Rule “{0}”": "Aturan “{0}”",
   Running: "Berjalan",
+  "Slowed down": "Diperlambat",
   "SMS segments: {0}": "Segmen SMS: {0}",
   Said: "Diucapkan",
   Satisfaction: "Kepuasan",
@@ -1048,6 +1053,9 @@ export const catalogue: Catalogue = {
   "The call failed": "Panggilan gagal",
   "The call to {0} could not be connected.": "Panggilan ke {0} tidak dapat disambungkan.",
   "The caller rated it {0} of 5.": "Penelepon memberi nilai {0} dari 5.",
+  "The carrier cannot be reached.": "Operator telepon tidak dapat dihubungi.",
+  "The carrier refuses calls, perhaps because they come too fast.":
+    "Operator telepon menolak panggilan, mungkin karena terlalu cepat.",
   "The character set was missing or wrong. It was read as {0}.":
     "Set karakter tidak ada atau salah. Dibaca sebagai {0}.",
   "The connection to {0} was lost.": "Sambungan ke {0} terputus.",

@@ -9,6 +9,7 @@ export const catalogue: Catalogue = {
     "通話の接続が遅れました。5分間は、発信ごとに空きエージェントを確保します。",
   "A campaign calls a list of leads, within their hours and for your agents.":
     "キャンペーンは、エージェントに代わり、リストのリードへ発信可能な時間帯に発信します。",
+  "A cap or a trunk's limit is reached.": "利用上限またはトランクの上限に達しました。",
   "A connector shows data of a CRM or ERP beside each call. A webhook sends events to your server.":
     "コネクターは、通話の横にCRMやERPのデータを表示します。Webhookは、お使いのサーバーにイベントを送信します。",
   "A consultation was requested.": "相談がリクエストされました。",
@@ -160,6 +161,8 @@ export const catalogue: Catalogue = {
   "Business hours": "業務時間",
   Busy: "話中",
   "By day": "日別",
+  "Calls per minute for now: {0}. Leads lose no attempt.":
+    "現在の1分あたりの発信数：{0}。試行回数は消費されません。",
   "CSV or Excel file": "CSVまたはExcelファイル",
   Call: "通話",
   "Call a number": "番号に発信",
@@ -640,6 +643,7 @@ export const catalogue: Catalogue = {
   "No application node is running.": "稼働中のアプリケーションノードがありません。",
   "No call has ended in this period": "この期間に終了した通話はありません",
   "No calls to {0}": "{0} には発信できません",
+  "No capacity": "回線の空きなし",
   "No change": "変更なし",
   "No consent": "同意なし",
   "No conversation fits the filters": "フィルターに一致する会話はありません",
@@ -893,6 +897,7 @@ export const catalogue: Catalogue = {
   "Rows that were left out: {0}.": "除外された行：{0}。",
   "Rule “{0}”": "ルール「{0}」",
   Running: "実行中",
+  "Slowed down": "減速中",
   "SMS segments: {0}": "SMSセグメント数：{0}",
   Said: "案内済み",
   Satisfaction: "満足度",
@@ -1044,6 +1049,9 @@ export const catalogue: Catalogue = {
   "The call failed": "通話に失敗しました",
   "The call to {0} could not be connected.": "{0}への通話を接続できませんでした。",
   "The caller rated it {0} of 5.": "発信者の評価は5点中{0}点でした。",
+  "The carrier cannot be reached.": "通信事業者に接続できません。",
+  "The carrier refuses calls, perhaps because they come too fast.":
+    "通信事業者が発信を拒否しています。発信ペースが速すぎる可能性があります。",
   "The character set was missing or wrong. It was read as {0}.":
     "文字コードが未指定か誤っていたため、{0}として読み込みました。",
   "The connection to {0} was lost.": "{0}との接続が切れました。",

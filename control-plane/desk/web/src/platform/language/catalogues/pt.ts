@@ -9,6 +9,7 @@ export const catalogue: Catalogue = {
     "Uma chamada foi conectada com atraso. Por cinco minutos, cada chamada terá um agente livre.",
   "A campaign calls a list of leads, within their hours and for your agents.":
     "Uma campanha liga para uma lista de leads, no horário deles e para os seus agentes.",
+  "A cap or a trunk's limit is reached.": "Um teto ou o limite de um tronco foi atingido.",
   "A connector shows data of a CRM or ERP beside each call. A webhook sends events to your server.":
     "Um conector mostra dados de um CRM ou ERP ao lado de cada chamada. Um webhook envia eventos ao seu servidor.",
   "A consultation was requested.": "Uma consulta foi solicitada.",
@@ -160,6 +161,8 @@ export const catalogue: Catalogue = {
   "Business hours": "Horário comercial",
   Busy: "Ocupado",
   "By day": "Por dia",
+  "Calls per minute for now: {0}. Leads lose no attempt.":
+    "Chamadas por minuto por enquanto: {0}. Nenhuma tentativa é perdida.",
   "CSV or Excel file": "Arquivo CSV ou Excel",
   Call: "Chamada",
   "Call a number": "Ligar para um número",
@@ -648,6 +651,7 @@ export const catalogue: Catalogue = {
   "No application node is running.": "Nenhum nó de aplicação está em execução.",
   "No call has ended in this period": "Nenhuma chamada terminou neste período",
   "No calls to {0}": "Sem chamadas para {0}",
+  "No capacity": "Sem capacidade",
   "No change": "Sem alteração",
   "No consent": "Sem consentimento",
   "No conversation fits the filters": "Nenhuma conversa corresponde aos filtros",
@@ -901,6 +905,7 @@ export const catalogue: Catalogue = {
   "Rows that were left out: {0}.": "Linhas ignoradas: {0}.",
   "Rule “{0}”": "Regra “{0}”",
   Running: "Em execução",
+  "Slowed down": "Desacelerada",
   "SMS segments: {0}": "Segmentos de SMS: {0}",
   Said: "Dito",
   Satisfaction: "Satisfação",
@@ -1052,6 +1057,9 @@ export const catalogue: Catalogue = {
   "The call failed": "A chamada falhou",
   "The call to {0} could not be connected.": "Não foi possível completar a chamada para {0}.",
   "The caller rated it {0} of 5.": "O chamador avaliou com {0} de 5.",
+  "The carrier cannot be reached.": "Não é possível contatar a operadora.",
+  "The carrier refuses calls, perhaps because they come too fast.":
+    "A operadora recusa chamadas, talvez porque chegam rápido demais.",
   "The character set was missing or wrong. It was read as {0}.":
     "O conjunto de caracteres estava ausente ou incorreto. O texto foi lido como {0}.",
   "The connection to {0} was lost.": "A conexão com {0} foi perdida.",

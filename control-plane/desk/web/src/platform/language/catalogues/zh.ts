@@ -9,6 +9,7 @@ export const catalogue: Catalogue = {
     "有一通电话延迟接通。五分钟内，每通电话都对应一名空闲坐席。",
   "A campaign calls a list of leads, within their hours and for your agents.":
     "外呼活动在允许的时段内为坐席呼叫名单中的线索。",
+  "A cap or a trunk's limit is reached.": "已达到用量上限或中继的限额。",
   "A connector shows data of a CRM or ERP beside each call. A webhook sends events to your server.":
     "连接器在每次通话旁显示 CRM 或 ERP 的数据。Webhook 将事件发送到你的服务器。",
   "A consultation was requested.": "已请求咨询。",
@@ -156,6 +157,8 @@ export const catalogue: Catalogue = {
   "Business hours": "工作时间",
   Busy: "忙线",
   "By day": "按天",
+  "Calls per minute for now: {0}. Leads lose no attempt.":
+    "目前每分钟呼叫数：{0}。不会消耗尝试次数。",
   "CSV or Excel file": "CSV 或 Excel 文件",
   Call: "通话",
   "Call a number": "拨打号码",
@@ -627,6 +630,7 @@ export const catalogue: Catalogue = {
   "No application node is running.": "没有正在运行的应用节点。",
   "No call has ended in this period": "此期间没有已结束的通话",
   "No calls to {0}": "无法拨打 {0}",
+  "No capacity": "线路容量不足",
   "No change": "不更改",
   "No consent": "未获同意",
   "No conversation fits the filters": "没有符合筛选条件的会话",
@@ -878,6 +882,7 @@ export const catalogue: Catalogue = {
   "Rows that were left out: {0}.": "已跳过的行数：{0}。",
   "Rule “{0}”": "规则“{0}”",
   Running: "运行中",
+  "Slowed down": "已降速",
   "SMS segments: {0}": "短信条数：{0}",
   Said: "已说",
   Satisfaction: "满意度",
@@ -1022,6 +1027,9 @@ export const catalogue: Catalogue = {
   "The call failed": "呼叫失败",
   "The call to {0} could not be connected.": "无法接通 {0}。",
   "The caller rated it {0} of 5.": "来电者评分为 {0}（满分 5）。",
+  "The carrier cannot be reached.": "无法连接运营商。",
+  "The carrier refuses calls, perhaps because they come too fast.":
+    "运营商正在拒绝呼叫，可能是因为呼叫过快。",
   "The character set was missing or wrong. It was read as {0}.":
     "字符集缺失或有误，已按 {0} 读取。",
   "The connection to {0} was lost.": "与 {0} 的连接已中断。",
