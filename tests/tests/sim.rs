@@ -83,6 +83,24 @@ fn freezes_double_records_that_are_not_provisional() {
 }
 
 #[test]
+fn grace_minutes_refuse_new_calls_at_the_limit_and_end_the_others_at_twice_that() {
+    let (world, _) = run(caps::with_grace(1));
+    let billed = world.cdrs.iter().filter(|cdr| cdr.role != pop_core::call::CdrRole::Egress);
+    let talks = Vec::from_iter(billed.filter_map(|cdr| Some((cdr.answered?, cdr.ended))));
+    let talked_until = |at: proto::time::Instant| {
+        let each = talks.iter().map(|(answered, ended)| at.min(*ended).since(*answered));
+        each.sum::<Duration>().as_secs()
+    };
+    let last_answer = talked_until(talks.iter().map(|talk| talk.0).max().unwrap());
+    let first_end = talked_until(talks.iter().map(|talk| talk.1).min().unwrap());
+    let total = talked_until(world.now);
+    println!(
+        "last answer at {last_answer} s of talk, first end at {first_end} s, {total} s in all"
+    );
+    assert!((210..300).contains(&last_answer) && first_end > 400 && total <= 480);
+}
+
+#[test]
 fn pops_are_drained() {
     for seed in seeds() {
         assert_good("steered", Plan::steered(seed));

@@ -34,6 +34,8 @@ pub(super) async fn start(mesh: &Mesh, name: &str) -> Result<(Desk, Tenant, [Web
     // A caller is always waiting, so chats must be offered during calls.
     desk.edit("centre.toml", |text| format!("blocks = {{ voice = [], chat = [] }}\n{text}"))?;
     desk.connect(mesh, plan::QUEUE_NUMBER).await?;
+    // The demo's carriers are simulated.
+    mesh.meshctl_line(&format!("trunks set {TENANT}-web routing.no_emergency=true")).await?;
     desk.grant_telephony(mesh, name, TENANT).await?;
     std::fs::write(desk.dir.join("contacts.csv"), CONTACTS)?;
     desk.run("import contacts.csv").await?;

@@ -78,6 +78,18 @@ pub fn connected(seed: u64, meter: Meter) -> Plan {
     }
 }
 
+/// Calls that would outlast the run begin at a quarter of the pace, under a cap of 4 minutes and 4 of grace.
+pub fn with_grace(seed: u64) -> Plan {
+    let mut plan = connected(seed, Meter::Minutes);
+    plan.calls.retain(|call| call.number % 4 == 0);
+    for (number, call) in plan.calls.iter_mut().enumerate() {
+        call.number = number;
+        call.end = End::Callee(Duration::from_secs(60));
+    }
+    plan.cap = plan.cap.map(|cap| Cap { minutes_per_day: Some(4), grace_minutes: 4, ..cap });
+    plan
+}
+
 /// Calls go everywhere, while three POPs in turn have a fault and the control plane loses its leader. Any
 /// two seeds in a row have all kinds of fault.
 pub fn broken(seed: u64, meter: Meter) -> Plan {

@@ -41,7 +41,7 @@ fn a_new_agent_reaches_112_110_and_911_without_permission_or_minutes() {
             for number in ["110", "112"] {
                 call(&agent, &mut carrier, number, NUMBER).await?;
             }
-            open_dialog(&agent, "only emergency numbers.*call 110, 112.*Germany").await?;
+            open_dialog(&agent, "only emergency numbers.*call 110 / 112.*Germany").await?;
             inspect(&agent, "desk-emergency").await?;
             enter_number(&agent, "115").await?;
             shows(&agent, "You may not call 115").await?;

@@ -114,7 +114,7 @@ fn the_calls_of_a_lost_pop_come_back_when_all_have_counted_and_its_minutes_the_n
 fn grace_minutes_begin_at_the_limit_and_are_leased_only_on_demand() {
     let mut run = Run::new();
     let cap = Cap { grace_minutes: 100, ..run.state.caps().next().unwrap() };
-    assert!(matches!(run.apply(Kind::PutCap(cap.clone())), outcome::Kind::Rejected(_)));
+    assert_eq!(crate::level::level_of(&Kind::PutCap(cap.clone())), 12);
     run.apply(Kind::SetFeatureLevel(12));
     run.apply(Kind::PutCap(cap));
     let lease = |run: &mut Run, pop, spent_seconds, wanted| {

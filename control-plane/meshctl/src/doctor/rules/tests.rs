@@ -380,6 +380,7 @@ fn the_runbook_has_a_heading_for_each_code_and_no_other() {
         include_str!("pop.rs"),
         include_str!("callers.rs"),
         include_str!("desk.rs"),
+        include_str!("emergency.rs"),
         include_str!("process.rs"),
         include_str!("redundancy.rs"),
         include_str!("sites.rs"),

@@ -118,7 +118,9 @@ function Row(props: { item: Item; isDone: boolean; isSkipped: boolean; onSkip: (
           <p class="secondary">{t(text)}</p>
         </div>
         {item === "call" && <TestCallButtons />}
-        {item === "emergency" && !isDone && <Command text="meshctl connect --emergency" />}
+        {item === "emergency" && !isDone && (
+          <Command text="meshctl connect --id carrier --no-test" />
+        )}
         {item === "backup" && !isDone && <Command text="meshctl up --backup-to /mnt/backup" />}
       </div>
       {isDone ? (

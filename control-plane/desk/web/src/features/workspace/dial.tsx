@@ -64,9 +64,6 @@ export function DialDialog({ agent }: { agent: Agent }) {
     <FormDialog title={t("Call a number")} submit={t("Call")} onSubmit={call}>
       <Field label={t("Number")} name="number" type="tel" hint="+49 30 123456" required />
       {option}
-      {!me.value?.user?.rights.dial.length && (
-        <p class="secondary">{t("You may call only emergency numbers.")}</p>
-      )}
       <EmergencyNotice />
     </FormDialog>
   );

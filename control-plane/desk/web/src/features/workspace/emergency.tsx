@@ -1,6 +1,6 @@
 // Tells an agent which emergency numbers this phone reaches.
 import { SLOW } from "ui/query";
-import { useQuery } from "../../platform/api";
+import { me, useQuery } from "../../platform/api";
 import { locale, t } from "../../platform/language";
 
 /** A line in the user's card, so that an agent knows before an emergency. */
@@ -17,7 +17,10 @@ export function EmergencyWarning() {
 
 export function EmergencyNotice() {
   const numbers = useQuery("GET /v1/emergency-numbers", {}).data;
-  if (!numbers || numbers.status === "unknown") return null;
+  const restriction = me.value?.user?.rights.dial.length ? null : (
+    <p class="secondary">{t("You may call only emergency numbers.")}</p>
+  );
+  if (!numbers || numbers.status === "unknown") return restriction;
   const { status, country, routed, missing } = numbers;
   const reason =
     status === "declined"
@@ -25,11 +28,12 @@ export function EmergencyNotice() {
       : t("Emergency calls are not set up. Use another phone, and tell your administrator.");
   return (
     <>
+      {routed.length > 0 && restriction}
       {routed.length > 0 && (
         <p class="secondary">
           {t(
             "In an emergency, call {0} and say where you are. This reaches the services in {1}. Elsewhere, use a local phone.",
-            routed.join(", "),
+            routed.join(" / "),
             new Intl.DisplayNames(locale, { type: "region" }).of(country) ?? country,
           )}
         </p>
