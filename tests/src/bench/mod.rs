@@ -8,6 +8,7 @@ mod centre;
 mod console;
 mod control;
 mod desk;
+mod dtmf;
 mod earlier;
 mod edge;
 mod feed;
@@ -39,7 +40,7 @@ use anyhow::Result;
 pub use table::{Figure, Table, Target};
 
 /// Name, and what it measures.
-pub const BENCHES: [(&str, &str); 19] = [
+pub const BENCHES: [(&str, &str); 20] = [
     (
         "callers",
         "the share of synthetic abusive and honest calls that screening stops, and the time that screening and STIR verification add (about 1 min; [SEED…])",
@@ -59,6 +60,10 @@ pub const BENCHES: [(&str, &str); 19] = [
     (
         "desk",
         "a look-up among a million contacts, the screen pop, erasure, messages under load, the bot and search on public data, speech with Whisper, campaigns, planning, and 1,000 agents (about 60 min; [lookup pop erase timeline load bot articles speech cards ordinary pacing machines forecast staffing size search views rules year])",
+    ),
+    (
+        "dtmf",
+        "in-band DTMF: digits of 50 ms in noise, and false digits in 100 minutes of recorded speech (under 1 min; [DIRECTORY of Asterisk's sounds])",
     ),
     (
         "edge",
@@ -123,6 +128,7 @@ pub async fn run(name: &str, arguments: &[String]) -> Option<Result<Table>> {
         "console" => Some(console::run(arguments).await),
         "control" => Some(control::control(arguments).await),
         "desk" => Some(desk::run(arguments).await),
+        "dtmf" => Some(dtmf::run(arguments)),
         "edge" => Some(edge::run(arguments).await),
         "growth" => Some(growth::run(arguments).await),
         "guard" => Some(guard::run(arguments).await),
@@ -145,6 +151,16 @@ pub async fn run(name: &str, arguments: &[String]) -> Option<Result<Table>> {
 pub fn process(name: &str, arguments: &[String]) -> Option<Result<()>> {
     let kind = arguments.first().map_or("", String::as_str);
     (name == media::BARE).then(|| media::bare(kind))
+}
+
+/// Returns a directory with the recordings `spoken-digits/DIGIT_SPEAKER_TAKE.wav`.
+fn unpack_spoken_digits() -> Result<tempfile::TempDir> {
+    let dir = tempfile::tempdir()?;
+    let archive = crate::root().join("../shared/data/spoken-digits.tar.gz");
+    let unpacked =
+        std::process::Command::new("tar").arg("xzf").arg(archive).current_dir(&dir).status()?;
+    anyhow::ensure!(unpacked.success(), "the spoken digits cannot be unpacked");
+    Ok(dir)
 }
 
 async fn mesh() -> Result<Table> {

@@ -196,11 +196,7 @@ async fn await_scores(database: &Path) -> Result<[f64; 2]> {
 }
 
 pub(super) async fn cards(table: &mut Table) -> Result<()> {
-    let dir = tempfile::tempdir()?;
-    let archive = crate::root().join("../shared/data/spoken-digits.tar.gz");
-    let unpacked =
-        std::process::Command::new("tar").arg("xzf").arg(archive).current_dir(&dir).status()?;
-    ensure!(unpacked.success(), "the spoken digits cannot be unpacked");
+    let dir = crate::bench::unpack_spoken_digits()?;
     let mut centre = Centre::open(|_| {}, QUEUE).await?;
     let engines = RealEngines::start(centre.scene.mesh.dir(), PORT).await?;
     centre.serve(&engines.config).await?;
