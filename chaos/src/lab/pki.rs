@@ -11,6 +11,9 @@ use rcgen::{
 };
 use tonic::transport::{Certificate, ClientTlsConfig};
 
+const BOTH_PURPOSES: [ExtendedKeyUsagePurpose; 2] =
+    [ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
+
 /// A certificate authority with its directory.
 #[derive(Debug)]
 pub struct Authority {
@@ -70,21 +73,39 @@ impl Authority {
         let uri = identity.to_uri().try_into().context("the identity is not a valid URI")?;
         params.subject_alt_names.push(SanType::URI(uri));
         params.subject_alt_names.extend(ips.into_iter().map(SanType::IpAddress));
-        self.sign(params, stem)
+        self.sign(params, stem, &BOTH_PURPOSES)
     }
 
     /// The same for a SIP peer with these names and addresses.
     pub fn issue_for_hosts(&self, stem: &str, hosts: &[&str]) -> Result<Files> {
+        self.issue_with(stem, hosts, &BOTH_PURPOSES)
+    }
+
+    /// The same without client authentication, as public authorities issue them.
+    pub fn issue_for_servers(&self, stem: &str, hosts: &[&str]) -> Result<Files> {
+        self.issue_with(stem, hosts, &[ExtendedKeyUsagePurpose::ServerAuth])
+    }
+
+    fn issue_with(
+        &self,
+        stem: &str,
+        hosts: &[&str],
+        purposes: &[ExtendedKeyUsagePurpose],
+    ) -> Result<Files> {
         let names: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
         let mut params = CertificateParams::new(names)
             .with_context(|| format!("cannot create a certificate for {stem}"))?;
         params.distinguished_name.push(DnType::CommonName, *hosts.first().unwrap_or(&stem));
-        self.sign(params, stem)
+        self.sign(params, stem, purposes)
     }
 
-    fn sign(&self, mut params: CertificateParams, stem: &str) -> Result<Files> {
-        params.extended_key_usages =
-            vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
+    fn sign(
+        &self,
+        mut params: CertificateParams,
+        stem: &str,
+        purposes: &[ExtendedKeyUsagePurpose],
+    ) -> Result<Files> {
+        params.extended_key_usages = purposes.to_vec();
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
         let key =

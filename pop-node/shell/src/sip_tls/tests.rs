@@ -5,6 +5,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     SanType,
 };
+use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 use crate::config::CertificateFiles;
@@ -123,4 +124,70 @@ fn our_own_files_are_explained() {
             .map_or_else(|e| e.to_string(), |c| c.describe_expiring().concat());
         assert!(response.contains(words), "{response}");
     }
+}
+
+/// Returns our certificates, with an ECDSA key, and the PEM of the only one.
+fn own_certificates(purposes: &[ExtendedKeyUsagePurpose]) -> (Arc<Certificates>, String) {
+    let dir = tempfile::tempdir().unwrap();
+    let files = CertificateFiles { cert: dir.path().join("cert"), key: dir.path().join("key") };
+    let key = KeyPair::generate().unwrap();
+    let mut params = params("pop", "sip.a.example");
+    params.extended_key_usages = purposes.to_vec();
+    let pem = params.self_signed(&key).unwrap().pem();
+    std::fs::write(&files.cert, &pem).unwrap();
+    std::fs::write(&files.key, key.serialize_pem()).unwrap();
+    (Certificates::load(&[files]).unwrap(), pem)
+}
+
+async fn connected_sockets() -> (TcpStream, TcpStream) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    (client, listener.accept().await.unwrap().0)
+}
+
+#[tokio::test]
+async fn a_certificate_for_servers_only_is_a_warning_where_it_is_asked_for_and_presented() {
+    use ExtendedKeyUsagePurpose::{ClientAuth as Client, ServerAuth as Server};
+    for row @ (purposes, setting, requests_client_cert, presented, warns) in [
+        (&[Server][..], "tls.certificate=", true, 1, true),
+        (&[Server], "tls.certificate=", false, 0, false),
+        (&[Server], "tls.certificate=none", true, 0, false),
+        (&[Server, Client], "tls.certificate=", true, 1, false),
+        (&[], "tls.certificate=", true, 1, false),
+    ] {
+        let (certificates, pem) = own_certificates(purposes);
+        let mut policy = policy(&pem, setting);
+        policy.certificates = certificates.clone();
+        let (client, server) = connected_sockets().await;
+        let [ours, theirs] = [ClientAuth::default(), ClientAuth::default()];
+        let ((_client, session), (_server, seen)) = tokio::try_join!(
+            Handshake::Client(Arc::new(policy)).perform(client, &ours),
+            Handshake::Server { certificates, requests_client_cert }.perform(server, &theirs),
+        )
+        .unwrap();
+        let warning = Progress::Done(session).describe().unwrap().unwrap().warning;
+        let advises = warning.is_some_and(|text| text.contains("tls.certificate=none"));
+        assert_eq!((seen.chain.len(), advises), (presented, warns), "{row:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_peer_with_only_rsa_ciphers_is_explained_by_our_key() {
+    use rustls::crypto::aws_lc_rs::cipher_suite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384;
+    let (certificates, _) = own_certificates(&[]);
+    let mut provider = (*certificates.provider).clone();
+    provider.cipher_suites = vec![TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384];
+    let config = rustls::ClientConfig::builder_with_provider(Arc::new(provider))
+        .with_protocol_versions(&[&rustls::version::TLS12])
+        .unwrap()
+        .with_root_certificates(rustls::RootCertStore::empty())
+        .with_no_client_auth();
+    let (client, server) = connected_sockets().await;
+    let auth = ClientAuth::default();
+    let (_, accepted) = tokio::join!(
+        tokio_rustls::TlsConnector::from(Arc::new(config)).connect(PEER.into(), client),
+        Handshake::Server { certificates, requests_client_cert: false }.perform(server, &auth),
+    );
+    let why = explain(&accepted.unwrap_err(), &auth);
+    assert!(why.contains("needs an RSA key"), "{why}");
 }

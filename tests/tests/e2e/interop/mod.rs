@@ -6,6 +6,7 @@ mod fax;
 mod kamailio;
 mod nat;
 mod phones;
+mod strict;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 

@@ -283,6 +283,43 @@ fn apps_get_the_forwarder_of_an_untrusted_peer_that_may_show_any_caller() {
 }
 
 #[test]
+fn an_entry_with_the_called_number_is_no_forwarder_and_hides_none() {
+    const ECHO: &str = "Diversion: <sip:+6561234567@twilio.com>;reason=unconditional";
+    const REAL: &str = "+4930901822";
+    let both = format!("{ECHO}, <tel:{REAL}>;reason=no-answer");
+    let history =
+        |first| format!("History-Info: <sip:{first}@a>;index=1, <sip:b@a;cause=302>;index=1.1");
+    for (uri, setting, lines, expected) in [
+        (CAROL, "", &[ECHO][..], ""),
+        (CAROL, "", &[&both], REAL),
+        (CAROL, "", &[&history("+6561234567")], ""),
+        (CAROL, "", &[ECHO, &history(REAL)], REAL),
+        ("sip:6561234567@fra1", "numbers.format=digits", &[&both], REAL),
+        ("sip:account@fra1", "numbers.called_header_in=Diversion", &[&both], REAL),
+    ] {
+        for trust in [TRUST, "identity.trust=none"] {
+            let bytes = Scene::new(&[], &[]).invite(uri, lines, None);
+            let Message::Request(mut invite) = parse(&bytes, Transport::Udp).unwrap() else {
+                panic!()
+            };
+            let mut trunk = proto::control::Trunk::default();
+            [trust, setting].iter().filter(|it| !it.is_empty()).for_each(|it| set(&mut trunk, it));
+            let caller = crate::caller::identify(&mut invite, &trunk).caller;
+            let verified: String = caller.forwardings.iter().map(|step| &*step.number).collect();
+            assert_eq!(verified + &caller.unverified_forwarder, expected, "{lines:?} with {trust}");
+        }
+    }
+}
+
+#[test]
+fn an_emergency_call_keeps_its_location_when_an_own_number_is_shown() {
+    let alice = ["identity.default_caller=+41446681811"];
+    let mut scene = Scene::new(&alice, &["identity.own_caller_only=true"]);
+    let invite = scene.call(EMERGENCY, &[ANNA, "Geolocation: <cid:here@pbx>"], Some(PLACE));
+    expect(&invite, &["From: <sip:+41446681811@", "Geolocation: <cid:", "Zürich"], &["Anna"]);
+}
+
+#[test]
 fn rfc5806_diversion_goes_on_between_trusted_peers() {
     let lines = ["Diversion: <sip:0446681822@pbx>;reason=\"no-answer\";counter=2;privacy=full, \
                   <tel:+41446681811>;reason=user-busy"];

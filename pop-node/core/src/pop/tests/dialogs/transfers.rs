@@ -211,6 +211,30 @@ fn rfc3515_a_blind_transfer_is_billed_by_leg_and_survives_its_pop() {
 }
 
 #[test]
+fn a_target_that_wants_own_numbers_is_shown_the_transferors_also_after_its_pop_is_lost() {
+    let mut office = Office::new(None);
+    office.story.set("carol", &["identity.own_caller_only=true"]);
+    office.story.world.publish(Kind::Number(proto::control::Number {
+        e164: JUDY.into(),
+        tenant: "acme".into(),
+        state: proto::control::NumberState::Active.into(),
+        ..<_>::default()
+    }));
+    office.refer("judy", &format!("{CAROL}@anywhere"));
+    office.play("carol answers pcmu; judy hangs up; wait 20s; dies sin1; lost sin1");
+    office.assert_talk("alice", "carol");
+
+    let requests = office.story.phone("carol").requests.iter();
+    let invites = requests.filter(|request| request.method == Method::Invite);
+    let shown = invites.map(|invite| invite.headers.from().unwrap().uri.user().unwrap().to_owned());
+    let shown = Vec::from_iter(shown);
+    assert!(shown.len() > 1 && shown.iter().all(|number| number == JUDY), "{shown:?}");
+    office.play("alice hangs up");
+    let records = office.finish();
+    assert!(records.iter().all(|cdr| cdr.from.as_ref().unwrap().as_str() == "+41446681800"));
+}
+
+#[test]
 fn rfc5589_an_attended_transfer_joins_two_calls_wherever_they_are() {
     for origin in [None, Some(SIN1)] {
         for (second, target, number) in

@@ -2,7 +2,7 @@
 
 use pop_sip::sip::HeaderName;
 use proto::call::{SipAddress, SipHeader};
-use proto::control::{Cap, Number};
+use proto::control::{Cap, Number, NumberState};
 use proto::id::TrunkId;
 
 use super::*;
@@ -45,6 +45,35 @@ fn the_callers_number_goes_on_with_its_signature_and_as_forwarded() {
     story.dial(CallConnect { from: OWN.into(), ..connect(2, &[BOB]) });
     assert!(story.header("bob", "From").contains(OWN));
     assert_eq!(story.header("bob", "Identity") + &story.header("bob", "Diversion"), "");
+}
+
+#[test]
+fn a_trunk_that_wants_own_numbers_is_shown_the_dialled_one_also_after_a_failover() {
+    const DIALLED: &str = "+81312345678";
+    for (loss, is_in_inventory) in
+        [("wait 10ms", false), ("killed fra1; lost fra1; wait 200ms", true)]
+    {
+        for hides_caller in [false, true] {
+            let mut story = Story::new();
+            story.set_option("carol", "identity.own_caller_only=true");
+            for e164 in [DIALLED, "+6561230000"].into_iter().filter(|_| is_in_inventory) {
+                story.world.publish(resource::Kind::Number(Number {
+                    e164: e164.into(),
+                    tenant: "acme".into(),
+                    state: NumberState::Active.into(),
+                    candidates: vec![RouteCandidate::new("app/shop", 0, 1)],
+                    ..Number::default()
+                }));
+            }
+            story.play("alice puts Identity a.b.c");
+            let mut story = story.enter_menu();
+            story.play(loss);
+            story.dial(CallConnect { hides_caller, ..connect(1, &[CAROL]) });
+            let from = story.header("carol", "From");
+            assert!(from.starts_with(&format!("<sip:{DIALLED}@")), "{loss}: {from}");
+            assert_eq!(story.header("carol", "Identity"), "");
+        }
+    }
 }
 
 #[test]
