@@ -334,7 +334,8 @@ fn phones() -> [Kind; 2] {
 fn limited_trunk() -> Kind {
     let mut trunk = c::Trunk { trunk_id: "limited".into(), ..trunk() };
     let settings = "default_region=AT routing.may_call=own numbers.emergency_numbers=1455 \
-        numbers.short_codes=14555 routing.no_emergency=true";
+        numbers.short_codes=14555 routing.no_emergency=true identity.own_caller_only=true \
+        tls.certificate=none media.inband_dtmf=true";
     settings.split(' ').for_each(|setting| proto::profile::set(&mut trunk, setting).unwrap());
     Kind::PutTrunk(trunk)
 }
