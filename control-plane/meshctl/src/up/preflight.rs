@@ -76,7 +76,10 @@ impl Run<'_> {
         let deadline =
             Instant::now() + if may_linger { PORT_RELEASE_TIMEOUT } else { Duration::ZERO };
         for role in self.host.services().collect::<Vec<_>>() {
-            let is_running = self.is_running(role)?;
+            // A unit that is still starting or stopping holds its ports too.
+            let layout = &self.host.layout;
+            let has_process = layout.is_system() && super::running::find(layout, role).is_some();
+            let is_running = has_process || self.is_running(role)?;
             for listener in listeners.iter().filter(|listener| listener.role == role) {
                 // A running service holds its ports, and its check tests those that the operator has chosen.
                 if !(is_running && self.had(listener) || self.is_edited(listener)) {

@@ -410,9 +410,9 @@ fn long_two_hosts_with_two_members_each_make_one_site() {
         add(&cloud, 1, 4, "--members 2 --site fra")?;
         until(|| cloud.on(4, "meshctl sites list | grep '4 of 4 .* ams1 ams1-2 fra1 fra1-2'"))
             .await?;
-        // `join` waits for the paths of a host's first member only.
+        // `join` waits for the paths of a host's first member only. This NAT keeps the second from its own host's apps.
         let paths = "./ssh 10.0.4.5 meshctl --output json paths list ams1-2 |
-            jq -e '.[0].peers[] | select(.peer == \"ams1--apps\") | .primary'";
+            jq -e '.[0].peers[] | select(.peer == \"fra1--apps\") | .primary'";
         until(|| cloud.run(paths)).await?;
         expect(&cloud.on(1, "meshctl trunks list")?, &["fra1 fra1-2 ams1 ams1-2"])?;
         let local = SocketAddr::new(CARRIER.parse()?, 5062);
