@@ -161,6 +161,7 @@ fn rfc3711_late_packets_among_added_and_omitted_ones_have_an_index_of_their_own(
             (header(0, n), &VOICE[..]),
             (header(13, n + 2), &[60]),
             (key, &[5, 10, 0, 160]),
+            (key, &[5, 10, 1, 64]),
             (header(0, n + 1), &VOICE),
         ] {
             let mut bytes = packet(header, payload);
@@ -174,5 +175,5 @@ fn rfc3711_late_packets_among_added_and_omitted_ones_have_an_index_of_their_own(
             }
         }
     }
-    assert_eq!((opened, call.media.counters().dropped(DropReason::SrtpReused)), (300, 0));
+    assert_eq!((opened, call.media.counters().dropped(DropReason::SrtpReused)), (400, 0));
 }
