@@ -181,6 +181,11 @@ impl Phone {
     }
 
     pub(super) fn hear(&mut self, bytes: &[u8]) {
+        // A POP sends silence of its own, in PCMU or PCMA, while neither party has begun.
+        let payload = bytes.get(12..).unwrap_or_default();
+        if [[0xff; SAMPLES as usize], [0xd5; SAMPLES as usize]].iter().any(|it| it == payload) {
+            return;
+        }
         let other = if self.side == Side::Caller { Side::Callee } else { Side::Caller };
         let expected = mark(self.plan.number, other);
         self.report.received += 1;

@@ -432,7 +432,7 @@ fn redundancy_of_opus_is_offered_where_wanted() {
         assert!(text.contains(&format!("{line}\r\n")), "{line}: {text}");
     }
     assert_eq!(session.offered_redundant(), Some(121));
-    // The peer calls it 98: so do we, from then on.
+    // The peer calls it 98, which holds for what we send. Our offer keeps its number.
     let answer = offer(
         "m=audio 4000 RTP/AVP 111 98\na=rtpmap:111 opus/48000/2\na=rtpmap:98 red/48000/2\n\
          a=fmtp:98 111/111\na=maxptime:40\n",
@@ -441,7 +441,7 @@ fn redundancy_of_opus_is_offered_where_wanted() {
     assert_eq!((remote.redundant(Codec::Opus), remote.max_ptime_ms), (Some(98), Some(40)));
     session.accept(&remote).unwrap();
     let again = parse(std::str::from_utf8(&session.offer(&what)).unwrap());
-    assert!(again.media[0].formats.contains(&"98".to_owned()), "{:?}", again.media[0].formats);
+    assert!(again.media[0].formats.contains(&"121".to_owned()), "{:?}", again.media[0].formats);
     // None of it is offered without Opus.
     let plain = Description { codecs: vec![Codec::Pcmu], ..what };
     let text = String::from_utf8(session_of(Policy::Accept).offer(&plain).to_vec()).unwrap();
