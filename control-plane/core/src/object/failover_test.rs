@@ -34,7 +34,7 @@ impl Object for FailoverProof {
     const NOUN: &'static str = "failover_proof";
     const MESSAGE: &'static str = "FailoverProof";
     const ABOUT: &'static str = "";
-    const LEVEL: u32 = crate::level::FAILOVER_PROOFS;
+    const LEVEL: u32 = 12;
     const COUNT_MAX: usize = FailoverTest::COUNT_MAX;
     const SCOPE: Scope = Scope::Mesh;
 
