@@ -1,10 +1,11 @@
 //! Replaces a foreign caller ID in a call to a trunk with `identity.own_caller_only`.
 //!
 //! The call then looks like one that the own number places: whatever named, signed or located the real caller is
-//! left out. A number that somebody has withheld stays withheld.
+//! left out. A number that somebody has withheld stays withheld, except in an emergency call.
 
 use proto::call::{CallSetup, Caller};
 use proto::control::{IdentityOptions, NumberState};
+use proto::e164::E164;
 use proto::id::TrunkId;
 use proto::time::Instant;
 
@@ -24,11 +25,17 @@ pub(crate) fn replace_foreign(
     let real = setup.caller.clone().unwrap_or_else(unnamed);
     let origin = Origin::of(setup, &real, view);
     let is_forwarded = is_sent_on(&real) || origin.called.is_some();
-    if origin.is_own(&real.number) && !(real.withheld && is_forwarded) {
+    let emergency = view.parse_called(&setup.to).filter(|to| is_emergency(&real, to));
+    let is_own = origin.is_own(&real.number);
+    // The carrier may refuse an anonymous From.
+    if is_own && !(real.withheld && (is_forwarded || emergency.is_some())) {
         return None;
     }
-    let number = (origin.dialled().or_else(|| origin.default_caller()))
-        .or_else(|| own_numbers.choose(view, origin.tenant()?, &setup.to, now))
+    let number = (is_own && emergency.is_some())
+        .then_some(real.number.as_str())
+        .or_else(|| origin.dialled())
+        .or_else(|| origin.default_caller())
+        .or_else(|| origin.closest(own_numbers, emergency.as_ref(), now))
         .or_else(|| origin.number_of_app())?
         .to_owned();
 
@@ -46,7 +53,8 @@ pub(crate) fn replace_foreign(
         passed: if withheld.is_empty() { real.passed.clone() } else { Vec::new() },
         ..Caller::default()
     };
-    if view.parse_called(&setup.to).is_some_and(|to| is_emergency(&real, &to)) {
+    if emergency.is_some() {
+        shown.withheld = false;
         shown.geolocation.clone_from(&real.geolocation);
         shown.locations.clone_from(&real.locations);
     }
@@ -113,15 +121,38 @@ impl<'a> Origin<'a> {
     fn known_tenant(&self) -> Option<&'a str> {
         let Self { view, setup, .. } = *self;
         let app = setup.program.as_ref().map_or(&setup.source_app, |placed| &placed.app_id);
-        let last = self.forwarders().rfind(|number| tenant_of(number, view).is_some());
-        (view.app(app).map(|app| app.tenant.as_str()).filter(|tenant| !tenant.is_empty()))
-            .or_else(|| view.tenant_of_trunk(&setup.source_trunk, last.unwrap_or_default()))
-            .or_else(|| tenant_of(last?, view))
+        let of_app = view.app(app).map(|app| app.tenant.as_str());
+        of_app.filter(|tenant| !tenant.is_empty()).or_else(|| {
+            let forwarder = self.forwarders().rev().find_map(|number| tenant_of(number, view));
+            match view.tenants_of_trunk(&setup.source_trunk) {
+                None => forwarder,
+                Some(granted) if granted.len() == 1 => granted.first().map(String::as_str),
+                Some(granted) => forwarder.filter(|tenant| granted.contains(*tenant)),
+            }
+        })
     }
 
     fn tenant(&self) -> Option<&'a str> {
         let source = Some(self.setup.source_trunk.as_str()).filter(|id| !id.is_empty());
         self.known_tenant().or_else(|| self.view.tenant_routed_to(source?))
+    }
+
+    /// Returns the tenant's number that is closest to the callee's. An emergency service finds the address by the
+    /// number, so it gets the one closest to the caller's, and none of another country.
+    fn closest<'n>(
+        &self,
+        own_numbers: &'n mut CallerIds,
+        emergency: Option<&E164>,
+        now: Instant,
+    ) -> Option<&'n str> {
+        let tenant = self.tenant()?;
+        let Some(to) = emergency else {
+            return own_numbers.choose(self.view, tenant, &self.setup.to, now);
+        };
+        let country = format!("+{}", to.country_code());
+        let caller = &self.caller.number;
+        let near = if caller.starts_with(&country) { caller } else { &country };
+        own_numbers.choose(self.view, tenant, near, now).filter(|it| it.starts_with(&country))
     }
 
     /// Returns the own number that the caller dialled. Another tenant's forwarding number does not count.

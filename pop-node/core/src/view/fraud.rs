@@ -36,10 +36,14 @@ impl View {
         self.fraud.rules.get(subject)
     }
 
+    pub(crate) fn tenants_of_trunk(&self, trunk: &str) -> Option<&BTreeSet<String>> {
+        self.fraud.tenants.get(trunk)
+    }
+
     /// Returns the tenant that was given this trunk. Of several it is the owner of the caller's number, and
     /// else the first, so that no choice of number escapes them all.
     pub fn tenant_of_trunk(&self, trunk: &str, from: &str) -> Option<&str> {
-        let tenants = self.fraud.tenants.get(trunk)?;
+        let tenants = self.tenants_of_trunk(trunk)?;
         let owner = self.number(from).and_then(|number| tenants.get(&number.tenant));
         owner.or(tenants.first()).map(String::as_str)
     }

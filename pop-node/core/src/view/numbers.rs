@@ -98,12 +98,14 @@ impl Numbers {
 
     /// Visits all assignments.
     pub(super) fn tenant_routed_to(&self, trunk_id: &str) -> Option<&str> {
-        let mut assignments = self.usage.iter().map(|(assignment, _)| assignment);
-        let routed = assignments.find(|assignment| {
+        let assignments = self.usage.iter().map(|(assignment, _)| assignment);
+        let routed = assignments.filter(|assignment| {
             assignment.state() == NumberState::Active
                 && assignment.candidates.iter().any(|candidate| candidate.trunk_id == trunk_id)
         });
-        routed.map(|assignment| assignment.tenant.as_str())
+        let mut tenants = routed.map(|assignment| assignment.tenant.as_str());
+        let first = tenants.next()?;
+        tenants.all(|tenant| tenant == first).then_some(first)
     }
 
     /// Returns false, and leaves the number out, unless its key is `+` and digits.

@@ -115,7 +115,7 @@ impl View {
         self.number(e164).is_some_and(|number| tenant.is_empty() || number.tenant == tenant)
     }
 
-    /// Returns a tenant with an active number that leads to this trunk.
+    /// Returns the tenant whose active numbers lead to this trunk, unless there are several.
     pub(crate) fn tenant_routed_to(&self, trunk_id: &str) -> Option<&str> {
         self.numbers.tenant_routed_to(trunk_id)
     }

@@ -391,9 +391,10 @@ impl Half {
         self.transfer.as_ref().is_some_and(|transfer| transfer.role.is_some())
     }
 
-    /// Whoever has called a short code, such as 112, stays in that call.
+    /// Whoever has called a short code, such as 112, or urn:service:sos stays in that call.
     pub(crate) fn is_emergency(&self) -> bool {
-        self.side == super::Side::Ingress && self.record.to.short_code().is_some()
+        self.side == super::Side::Ingress
+            && (self.record.to.short_code().is_some() || self.record.details.is_sos)
     }
 
     pub(super) fn kept_leg(&self) -> Option<&KeptLeg> {

@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use proto::control::TenantGrants;
+use proto::control::{Route, TenantGrants};
 use proto::symptom::Symptom;
 use proto::time::Instant;
 
@@ -105,6 +105,49 @@ fn without_a_dialled_number_the_tenants_closest_one_is_shown() {
     scene.world.publish(Kind::Grants(grants));
     let invite = scene.call_carol(CALLER, ABROAD, &[&format!("Diversion: <tel:{HOTLINE}>")]);
     assert_eq!(user_in(&invite, "From:"), OF_OTHER_TENANT);
+}
+
+#[test]
+fn a_trunk_that_tenants_share_shows_the_number_of_neither_by_guess() {
+    let mut scene = start("");
+    scene.allocate("+6561230000", "acme", "alice");
+    scene.allocate("+6561230001", "other", "alice");
+    assert_eq!(user_in(&scene.call_carol(CALLER, ABROAD, &[]), "From:"), CALLER);
+
+    for tenant in ["acme", "other"] {
+        let trunk_ids = vec!["alice".into()];
+        let grants = TenantGrants { tenant: tenant.into(), trunk_ids, ..<_>::default() };
+        scene.world.publish(Kind::Grants(grants));
+    }
+    assert_eq!(user_in(&scene.call_carol(CALLER, ABROAD, &[]), "From:"), CALLER);
+    let invite =
+        scene.call_carol(CALLER, ABROAD, &[&format!("Diversion: <tel:{OF_OTHER_TENANT}>")]);
+    assert_eq!(user_in(&invite, "From:"), OF_OTHER_TENANT);
+}
+
+#[test]
+fn an_emergency_call_shows_the_callers_own_number_or_the_nearest_of_that_country() {
+    const MUNICH: &str = "+498999998000";
+    let mut scene = start("identity.trust=in");
+    scene.allocate(MUNICH, "acme", "alice");
+    for prefix in ["49112", "44999"] {
+        scene.world.publish(Kind::Route(Route {
+            route_id: proto::emergency::route_id(prefix),
+            prefix: prefix.into(),
+            candidates: vec![RouteCandidate::new("carol", 0, 1)],
+            policy: None,
+        }));
+    }
+    let forwarded = format!("Diversion: <tel:{HOTLINE}>");
+    for (from, to, lines, shown) in [
+        (MUNICH, "+49112", &["Privacy: id"][..], MUNICH),
+        (MUNICH, "+49112", &["Privacy: id", &forwarded], MUNICH),
+        ("+498999998123", "+49112", &[], MUNICH),
+        ("+442079460123", "+44999", &[], "+442079460123"),
+    ] {
+        let invite = scene.call_carol(from, to, lines);
+        assert_eq!(user_in(&invite, "From:"), shown, "{from} with {lines:?}");
+    }
 }
 
 #[test]

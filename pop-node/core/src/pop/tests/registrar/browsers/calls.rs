@@ -103,8 +103,8 @@ fn a_revocation_ends_a_users_registration_and_calls_and_only_a_later_token_works
 
 #[test]
 fn a_revocation_spares_an_emergency_call_and_the_calls_of_a_later_login() {
-    for (number, iat) in [("+49112", NOW_S - 9), ("+41446681800", NOW_S)] {
-        let mut office = Office::with_browsers(&[]);
+    for (number, iat) in [("+49112", NOW_S - 9), ("sos", NOW_S - 9), ("+41446681800", NOW_S)] {
+        let mut office = Office::with_browsers(&["identity.sos_number=+41446681800"]);
         office.route("49112", &["alice"]);
         let claims = Claims { iat, dial: vec!["+".into()], ..claims(USER) };
         office.load_page("page", USER, "sin1");
@@ -309,6 +309,30 @@ fn an_emergency_call_without_a_route_or_refused_by_the_carrier_raises_the_alarm(
     let alarms = Vec::from_iter(alarms);
     let [unrouted, refused] = *alarms else { panic!("{}", office.0.trace) };
     assert!(unrouted.contains("NoRoute") && refused.contains("Rejected"), "{alarms:?}");
+}
+
+#[test]
+fn the_alarm_is_for_those_who_may_call_for_help_and_try_to() {
+    let visitor = Claims { app: Some("line".into()), ..claims(USER) };
+    for (region, claims, number, is_raised) in [
+        ("US", &claims(USER), "112", true),
+        ("DE", &claims(USER), "911", true),
+        ("DE", &claims(USER), "sos", true),
+        ("", &claims(USER), "112", true),
+        ("DE", &claims(USER), "124422", false),
+        ("US", &claims(USER), "10111", false),
+        ("DE", &visitor, "112", false),
+        ("DE", &visitor, "sos", false),
+    ] {
+        let mut office = Office::with_browsers(&[&format!("default_region={region}")]);
+        office.0.tells_log = true;
+        office.open_page("page", "sin1");
+        office.call_with("page", number, claims);
+        let status = office.phone("page").response.clone().unwrap().status;
+        assert!(status == 403 || status == 404, "{number} in {region}: {status}");
+        let trace = &office.0.trace;
+        assert_eq!(trace.contains("EmergencyCallFailed"), is_raised, "{number} in {region}");
+    }
 }
 
 #[test]

@@ -83,6 +83,11 @@ impl Office {
         let text = String::from_utf8_lossy(&bytes)
             .replace("From: <sip:+41446681800@198", &format!("From: <sip:{USER}@198"));
         let mut message = parse(&text.into(), Transport::Wss).unwrap();
+        if let Message::Request(request) = &mut message
+            && request.uri.user() == Some("sos")
+        {
+            request.uri = "urn:service:sos".parse().unwrap();
+        }
         let (body, setup) = match &mut message {
             Message::Request(request) => (&mut request.body, "actpass"),
             Message::Response(response) => (&mut response.body, "active"),
