@@ -139,6 +139,11 @@ impl Latch {
         self.current
     }
 
+    /// Returns whether RTP has come from the current address.
+    pub(super) const fn has_received(&self) -> bool {
+        self.last_packet.is_some()
+    }
+
     pub(super) const fn is_locked(&self) -> bool {
         self.locked
     }

@@ -13,15 +13,12 @@ use super::DropReason;
 use super::retime::{Retimer, TimedEvent};
 use super::sequence::first_of_ssrc;
 use crate::rtp::telephone_event::Event;
+use crate::rtp::{MAX_DROPOUT, MAX_MISORDER};
 
 /// Each SSRC of a stream is one above the last, as SRTP needs it: the first leaves room for them.
 const FIRST_SSRC_END: u32 = 0xff00_0000;
 /// One report takes leave of at most this many SSRCs.
 const ENDED_MAX: usize = 4;
-
-/// As RFC 3550 A.1: beyond these a sequence number is a restarted source.
-const MAX_DROPOUT: u16 = 3_000;
-const MAX_MISORDER: u16 = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct RtpPosition {
@@ -435,26 +432,26 @@ mod tests {
             }
         }
 
-            #[test]
-            fn each_new_source_begins_right_after_what_was_sent(
-                steps in prop::collection::vec((0..3_u32, any::<u16>(), any::<u32>(), any::<bool>()), 1..100),
-            ) {
-                let mut out = outgoing();
-                for (n, (ssrc, sequence, timestamp, relayed)) in steps.into_iter().enumerate() {
-                    let before = out.sequence;
-    let now = at(n as u64 * 20);
-                    let placed = if relayed {
-                        // One from before its source's first has no place.
-                        let Ok(placed) = out.relay(Feed::Rtp(1, ssrc), sequence, timestamp, now) else { continue };
-                        placed
-                    } else {
-                        out.generate(160, false, now)
-                    };
-                    if placed.fresh || !relayed {
-                        prop_assert_eq!(placed.sequence, before.wrapping_add(1));
-                    }
-                    prop_assert!(out.sequence.wrapping_sub(before).cast_signed() >= 0);
+        #[test]
+        fn each_new_source_begins_right_after_what_was_sent(
+            steps in prop::collection::vec((0..3_u32, any::<u16>(), any::<u32>(), any::<bool>()), 1..100),
+        ) {
+            let mut out = outgoing();
+            for (n, (ssrc, sequence, timestamp, relayed)) in steps.into_iter().enumerate() {
+                let before = out.sequence;
+                let now = at(n as u64 * 20);
+                let placed = if relayed {
+                    // One from before its source's first has no place.
+                    let Ok(placed) = out.relay(Feed::Rtp(1, ssrc), sequence, timestamp, now) else { continue };
+                    placed
+                } else {
+                    out.generate(160, false, now)
+                };
+                if placed.fresh || !relayed {
+                    prop_assert_eq!(placed.sequence, before.wrapping_add(1));
                 }
+                prop_assert!(out.sequence.wrapping_sub(before).cast_signed() >= 0);
             }
         }
+    }
 }

@@ -55,7 +55,9 @@ impl Media {
     pub(super) fn run_solicitation(&mut self, id: LegId, now: Instant) {
         let Some(mut solicitation) = self.solicitations.remove(&id) else { return };
         self.collect_flow(id);
-        if self.legs.get(&id).is_none_or(|leg| leg.reception.received() > solicitation.received) {
+        let Some(leg) = self.legs.get(&id) else { return };
+        // Late packets from a replaced address say nothing about the new one.
+        if leg.reception.received() > solicitation.received && leg.latch.has_received() {
             return;
         }
         // The kernel must not relay with sequence numbers that are used here.

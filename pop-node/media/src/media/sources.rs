@@ -22,7 +22,7 @@ const REPLAY_SHIFT: u32 = 1 << 20;
 pub(super) struct Sources {
     /// When the last audio of the current stream came, and how long it was.
     last_audio: Option<(Instant, Duration)>,
-    /// The SSRCs of earlier streams, and when they last sent.
+    /// The SSRCs of earlier streams, newest first, and when they last sent.
     replaced: Vec<(u32, Instant)>,
     /// The timestamp of the last separate event, and when its end came.
     ended: Option<(u32, Instant)>,
@@ -37,15 +37,18 @@ impl Sources {
         let Some(current) = current.filter(|current| *current != ssrc) else { return true };
         let Some((last, length)) = self.last_audio else { return true };
         self.replaced.retain(|(_, at)| now.since(*at) < FORGOTTEN_AFTER);
-        if now.since(last) < length + STOPPED_AFTER
-            && let Some((_, at)) = self.replaced.iter_mut().find(|(known, _)| *known == ssrc)
-        {
-            *at = now;
-            return false;
+        match self.replaced.iter_mut().enumerate().find(|(_, (known, _))| *known == ssrc) {
+            Some((_, (_, at))) if now.since(last) < length + STOPPED_AFTER => {
+                *at = now;
+                return false;
+            }
+            // The later streams may only have paused, so they take over again when they return.
+            Some((index, _)) => drop(self.replaced.drain(..=index)),
+            None => {
+                self.replaced.truncate(REPLACED_MAX - 1);
+                self.replaced.insert(0, (current, last));
+            }
         }
-        self.replaced.retain(|(known, _)| *known != ssrc);
-        self.replaced.truncate(REPLACED_MAX - 1);
-        self.replaced.insert(0, (current, last));
         self.borrowed = 0;
         true
     }

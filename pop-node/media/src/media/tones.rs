@@ -15,14 +15,13 @@ use super::{DropReason, Media, Timer};
 use crate::codec::dtmf::{self, Detector};
 use crate::codec::resample::Downsampler;
 use crate::codec::{Codec, CodecError, Decoder, Encoder, EncoderConfig};
+use crate::rtp::MAX_MISORDER;
 use crate::rtp::telephone_event::{Event, Key};
 
 /// An event is ended when no audio has come for so long, as from a peer that sends none in pauses.
 const AUDIO_TIMEOUT: Duration = Duration::from_millis(250);
 /// A key is taken to be held through this much lost audio.
 const LOSS_MS_MAX: u32 = 1_000;
-/// Packets this far behind are late, and others begin a new stream (RFC 3550 A.1).
-const MISORDER_MAX: u16 = 100;
 /// The tones and the event of one key are no further apart.
 const DOUBLE_WITHIN: Duration = Duration::from_millis(300);
 /// Keys are numbered from here in place of timestamps, far from those that `keys.rs` plays.
@@ -124,7 +123,7 @@ impl Tones {
         self.pcm.clear();
         let samples = decoder.decode(payload, &mut self.pcm)? as u32;
         let last = self.position.filter(|last| last.feed == feed);
-        if let Some(last) = last.filter(|it| it.sequence.wrapping_sub(sequence) < MISORDER_MAX) {
+        if let Some(last) = last.filter(|it| it.sequence.wrapping_sub(sequence) < MAX_MISORDER) {
             return Ok(last.had_tones || self.detector.pressed().is_some());
         }
         let mut ended = Vec::new();

@@ -15,3 +15,4 @@ pub mod xr;
 pub use bursts::BurstMetrics;
 pub use packet::{HEADER_BYTES, Header, Packet, RtpError, is_rtcp};
 pub use statistics::{Interval, Jitter, Reception, Totals};
+pub(crate) use statistics::{MAX_DROPOUT, MAX_MISORDER};

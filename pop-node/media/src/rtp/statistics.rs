@@ -5,9 +5,9 @@ use proto::time::{Duration, Instant};
 use super::bursts::{BurstMetrics, Bursts};
 
 /// Sequence numbers may jump this far before it counts as a restart (RFC 3550 A.1).
-const MAX_DROPOUT: u16 = 3_000;
+pub(crate) const MAX_DROPOUT: u16 = 3_000;
 /// They may jump this far back (RFC 3550 A.1).
-const MAX_MISORDER: u16 = 100;
+pub(crate) const MAX_MISORDER: u16 = 100;
 
 /// An interval counts the loss since the previous report (RFC 3550 §6.4.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

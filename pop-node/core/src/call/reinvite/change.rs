@@ -44,10 +44,14 @@ impl Session {
     /// Tells the other half what our peer has changed without asking it, in an answer or an early dialog.
     pub(super) fn send_change(&mut self, old: Option<&RemoteMedia>, turn: &mut Turn<'_>) {
         let Some(new) = &turn.half.leg.media.remote else { return };
-        match old {
-            Some(old) if concerns_far(old, new, turn.half) => self.send_description(turn),
-            Some(_) => {}
-            None => self.send_direction_change(None, turn),
+        // An answer during the other party's hold has the direction of that hold, which must not pass for our
+        // peer's wish. The offer that ends the hold agrees on the formats anew.
+        if self.wish == Direction::SendRecv
+            && old.is_some_and(|old| concerns_far(old, new, turn.half))
+        {
+            self.send_description(turn);
+        } else {
+            self.send_direction_change(old.map(|old| old.direction), turn);
         }
     }
 

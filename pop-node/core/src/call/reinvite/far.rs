@@ -168,17 +168,16 @@ impl Session {
             return self.end_here(EndCause::NoMedia, Status::NOT_ACCEPTABLE_HERE, turn);
         };
         let Some(wanted) = &invite.draft.media else {
-            let before = before.as_ref().map(|before| before.direction);
-            let before = if invite.draft.moves_peer {
+            if invite.draft.moves_peer {
                 if let Some(far) = turn.half.far {
                     turn.connect(far);
                 }
                 self.await_media(turn);
-                self.finish_move(turn)
+                let before = self.finish_move(turn);
+                self.send_direction_change(before, turn);
             } else {
-                before
-            };
-            self.send_direction_change(before, turn);
+                self.send_change(before.as_ref(), turn);
+            }
             return State::Talking(self);
         };
         // The egress never transcodes: its codec is what lies between the halves. At the ingress

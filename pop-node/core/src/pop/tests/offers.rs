@@ -67,6 +67,26 @@ fn an_answer_in_an_ack_that_changes_the_formats_reaches_the_other_party() {
 }
 
 #[test]
+fn an_answer_to_a_session_refresh_that_adds_keys_reaches_the_other_party() {
+    let world = &mut World::new();
+    let story = "alice calls +6561234567 pcmu,dtmf\ncarol puts Session-Expires 90;refresher=uac\n\
+                 carol answers pcmu\nalice acks\nwait 46s";
+    expect(world, story, &["-> carol: INVITE 2"]);
+    expect(world, "carol answers pcmu,dtmf\nalice answers pcmu,dtmf", &["-> alice: INVITE…,DTMF"]);
+    assert!(leg_at(world, "fra1").telephone_event.is_some());
+}
+
+#[test]
+fn a_new_answer_of_a_held_party_does_not_keep_the_holder_from_resuming() {
+    let world = &mut talking("pcmu", "pcmu");
+    let story = "alice reinvites pcmu sendonly\ncarol answers pcmu recvonly\nalice acks\n\
+                 carol reinvites none\ncarol acks pcmu,ptime:40 recvonly";
+    expect(world, story, &[]);
+    assert!(!world.trace.contains("-> alice: INVITE"), "{}", world.trace);
+    expect(world, "alice reinvites none", &["-> alice: 200…SendRecv"]);
+}
+
+#[test]
 fn new_payload_types_end_at_their_leg() {
     let world = &mut talking("pcmu,dtmf", "pcmu,dtmf");
     expect(world, "alice reinvites pcmu,dtmf-as-120", &["-> alice: 200…,DTMF"]);

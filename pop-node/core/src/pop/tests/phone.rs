@@ -263,7 +263,7 @@ impl Phone {
         self.dialog = Dialog::uas(self.invited.as_ref().unwrap(), &tag, self.contact()).ok();
     }
 
-    pub(super) fn acks(&mut self, codecs: &str) -> Option<Bytes> {
+    pub(super) fn acks(&mut self, codecs: &str, direction: &str) -> Option<Bytes> {
         let invite = self.invite.clone()?;
         let response = self.response.clone()?;
         let dialog = match &mut self.dialog {
@@ -275,7 +275,7 @@ impl Phone {
         };
         let mut ack = dialog.ack(response.headers.cseq()?.number);
         if codecs != "none" {
-            ack.set_body(SDP, self.describe(codecs, ""));
+            ack.set_body(SDP, self.describe(codecs, direction));
         }
         Some(self.send(ack))
     }

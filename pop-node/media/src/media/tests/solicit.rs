@@ -50,6 +50,17 @@ fn a_waiting_peer_gets_bursts_of_silence_until_it_sends() {
 }
 
 #[test]
+fn a_new_port_gets_silence_in_spite_of_late_packets_from_the_old_one() {
+    let mut media = solicited(params(Codec::Pcmu, 5));
+    talk(&mut media, LEG, 0, 0..100);
+    let params = params(Codec::Pcmu, 7);
+    media.handle_command(&MediaCommand::SetLeg { leg: LEG, params }, at(100));
+    media.handle_command(&MediaCommand::SolicitMedia { leg: LEG }, at(100));
+    talk(&mut media, LEG, 5, 100..200);
+    assert_eq!(played(&mut media, 200..1_000).len(), 5);
+}
+
+#[test]
 fn every_codec_is_solicited_and_a_dead_peer_not_for_long() {
     for codec in Codec::ALL.into_iter().chain(Relayed::ALL.map(Codec::Relayed)) {
         let mut media = solicited(params(codec, 5));

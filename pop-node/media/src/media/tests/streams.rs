@@ -102,6 +102,20 @@ fn of_two_audio_streams_the_newer_is_heard_for_as_long_as_it_sends() {
 }
 
 #[test]
+fn the_newer_of_two_streams_is_heard_again_after_a_short_pause() {
+    for mut call in calls(&[Codec::Pcmu, Codec::Pcma]) {
+        for n in 0..100 {
+            call.send(0, n * 160, &VOICE);
+            if n >= 10 && !(30..50).contains(&n) {
+                call.deliver(Header { ssrc: 78, ..header(0, n + 9_000) }, &[0xa5; 160]);
+            }
+            call.wait(20);
+        }
+        assert!(call.left.iter().rev().take(40).all(|(_, payload)| payload[80] >= 0x80));
+    }
+}
+
+#[test]
 fn rfc3550_packets_that_are_left_out_leave_no_gap_but_lost_and_late_ones_keep_theirs() {
     let by_info = LegParams { keys_by_info: true, ..peer(Codec::Pcmu, 20) };
     let no_events = LegParams { telephone_event: None, ..peer(Codec::Pcmu, 20) };
