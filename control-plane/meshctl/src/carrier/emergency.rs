@@ -57,7 +57,16 @@ fn is_declined(trunk: &Value) -> bool {
 
 async fn set_declined(trunk: &str, is_declined: bool, script: &Script<'_>) -> Result<()> {
     let line = format!("trunks set {trunk} routing.no_emergency={is_declined}");
-    script.write(&line, &[]).await.map(drop)
+    match script.write(&line, &[]).await {
+        Err(error) if outbound::is_too_new(&error) => {
+            script.printer.hint(&format!(
+                "warning: trunk {trunk} cannot store that emergency calls are declined, so a later run \
+                 would route them\n  fix: upgrade all control nodes, and run this command again"
+            ));
+            Ok(())
+        }
+        written => written.map(drop),
+    }
 }
 
 impl Context<'_> {

@@ -19,6 +19,11 @@ pub(super) const DEFAULT_CALLER: &str = "/profile/identity/default_caller";
 /// How the ids of this command's routes begin.
 const ROUTE: &str = "out-";
 
+/// Returns whether a write was refused because some control nodes are too old for it.
+pub(super) fn is_too_new(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(|it: &Refusal| it.has_reason("FEATURE_LEVEL"))
+}
+
 fn calling_codes(countries: &[String]) -> BTreeSet<u16> {
     countries.iter().filter_map(|iso| numbering::country(iso)).map(|it| it.calling_code).collect()
 }
@@ -44,9 +49,6 @@ pub(super) async fn limit(
     // At least 1, so that the cap is still one with grace minutes after a limit of 0.
     let grace = if has_grace { minutes.max(1) } else { 0 };
     let put = format!("caps put {cap} --tenant {tenant} --minutes-per-day {minutes}");
-    let is_too_new = |error: &anyhow::Error| {
-        error.downcast_ref().is_some_and(|it: &Refusal| it.has_reason("FEATURE_LEVEL"))
-    };
     let grace = match script.write(&format!("{put} --grace-minutes {grace}"), &[]).await {
         Err(error) if is_too_new(&error) => script.write(&put, &[]).await.map(|_| 0)?,
         written => written.map(|_| grace)?,

@@ -4,6 +4,7 @@ mod confinement;
 #[cfg(test)]
 mod tests;
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use control_core::access::ON_BEHALF_OF;
@@ -96,8 +97,12 @@ impl Telephony for Api {
 
 fn emergency_coverage(state: &State, entries: &[ConfigEntry]) -> Option<EmergencyCoverage> {
     let trunk = state.trunk(&centre_in(entries)?.trunk)?;
-    let prefixes: BTreeSet<String> = state.routes().map(|route| route.prefix).collect();
-    Some(proto::emergency::coverage(&trunk, |prefix| prefixes.contains(prefix)))
+    // Routes have no index by prefix, so all are read only if one lacks its usual id.
+    let prefixes = LazyCell::new(|| BTreeSet::from_iter(state.routes().map(|route| route.prefix)));
+    Some(proto::emergency::coverage(&trunk, |prefix| {
+        let usual = state.route(&proto::emergency::route_id(prefix));
+        usual.is_some_and(|route| route.prefix == prefix) || prefixes.contains(prefix)
+    }))
 }
 
 /// An empty name would stand for the operator's own apps.

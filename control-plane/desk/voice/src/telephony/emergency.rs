@@ -1,6 +1,6 @@
 //! Whether agents can call emergency numbers. The calls themselves do not pass desk.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use desk_platform::http::{Api, Context, Empty, NoParams};
@@ -15,7 +15,10 @@ use super::control::Denial;
 use super::snapshot::Snapshot;
 
 /// Every agent's page asks, so they share one answer of the control plane.
-const CACHE_LIFETIME: Duration = Duration::from_secs(5);
+const CACHE_LIFETIME_MIN: Duration = Duration::from_secs(5);
+const CACHE_LIFETIME_MAX: Duration = Duration::from_secs(60);
+/// An answer is kept this many times as long as it took, because it may need a scan of all routes.
+const CACHE_LIFETIME_FACTOR: u32 = 20;
 
 pub(super) fn routes(api: &mut Api) {
     let summary = "List the emergency numbers that agents can and cannot call";
@@ -58,7 +61,7 @@ impl From<EmergencyCoverage> for EmergencyNumbers {
 
 #[derive(Default)]
 struct Cache {
-    asked_at: Option<Timestamp>,
+    fresh_until: Option<Timestamp>,
     numbers: EmergencyNumbers,
 }
 
@@ -66,12 +69,16 @@ struct Cache {
 async fn read(cx: Context, _: NoParams, _: Empty) -> Result<EmergencyNumbers> {
     let cache = cx.state::<Mutex<Cache>>();
     let mut cache = cache.lock().await;
-    let is_fresh = cache.asked_at.is_some_and(|at| now() < at + CACHE_LIFETIME);
+    let is_fresh = cache.fresh_until.is_some_and(|until| now() < until);
     if !is_fresh && !cx.state::<Denial>().is_recent() {
+        let began = Instant::now();
+        let mut lifetime = CACHE_LIFETIME_MIN;
         if let Ok(snapshot) = Snapshot::fetch_with(&cx, ReadConsistency::Local, 0).await {
             cache.numbers = snapshot.emergency.map(EmergencyNumbers::from).unwrap_or_default();
+            lifetime =
+                (began.elapsed() * CACHE_LIFETIME_FACTOR).clamp(lifetime, CACHE_LIFETIME_MAX);
         }
-        cache.asked_at = Some(now());
+        cache.fresh_until = Some(now() + lifetime);
     }
     Ok(cache.numbers.clone())
 }

@@ -119,7 +119,7 @@ function Row(props: { item: Item; isDone: boolean; isSkipped: boolean; onSkip: (
         </div>
         {item === "call" && <TestCallButtons />}
         {item === "emergency" && !isDone && (
-          <Command text="meshctl connect --id carrier --no-test" />
+          <Command text="meshctl connect --number YOUR-NUMBER" />
         )}
         {item === "backup" && !isDone && <Command text="meshctl up --backup-to /mnt/backup" />}
       </div>
