@@ -5,10 +5,10 @@ use std::time::Duration;
 /// Half of the lowest rate that carriers sell. Numbers that are always refused cannot slow a campaign further.
 const CALLS_PER_MINUTE_MIN: u32 = 30;
 const DOUBLING_TIME: Duration = Duration::from_secs(20);
-/// The pause after each refusal in a row. The next refusal counts as an attempt.
+/// The pause after each of the carrier's refusals in a row. The next one counts as an attempt.
 const PAUSE_MINUTES: [u64; 4] = [1, 4, 16, 64];
-/// Refusals that are not the carrier's say nothing about the number, so they never come near that limit.
-const OWN_REFUSALS_MAX: u32 = 3;
+/// The pause after a call that never went to the carrier. That says nothing about the number, so it is not counted.
+const UNSENT_PAUSE: Duration = Duration::from_mins(5);
 
 /// Returns the calls per minute after a refusal.
 pub fn slow_down(calls_per_minute: u32) -> u32 {
@@ -22,7 +22,7 @@ pub fn speed_up(calls_per_minute: u32, elapsed: Duration) -> u32 {
 
 /// A further call that costs no attempt.
 pub struct FreeRetry {
-    /// In a row, including the last.
+    /// Those of the carrier in a row, including the last.
     pub refusals: u32,
     pub pause: Duration,
 }
@@ -30,11 +30,10 @@ pub struct FreeRetry {
 impl FreeRetry {
     /// Returns `None` once the carrier has refused a number so often that the fault may be the number's.
     pub fn after(earlier_refusals: u32, is_from_carrier: bool) -> Option<Self> {
-        let refusals = match is_from_carrier || earlier_refusals < OWN_REFUSALS_MAX {
-            true => earlier_refusals + 1,
-            false => earlier_refusals,
-        };
-        let minutes = PAUSE_MINUTES.get(refusals as usize - 1)?;
-        Some(Self { refusals, pause: Duration::from_mins(*minutes) })
+        if !is_from_carrier {
+            return Some(Self { refusals: earlier_refusals, pause: UNSENT_PAUSE });
+        }
+        let minutes = PAUSE_MINUTES.get(earlier_refusals as usize)?;
+        Some(Self { refusals: earlier_refusals + 1, pause: Duration::from_mins(*minutes) })
     }
 }

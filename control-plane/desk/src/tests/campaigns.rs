@@ -349,9 +349,11 @@ async fn only_the_carriers_fifth_refusal_in_a_row_costs_an_attempt(site: Site) {
     congest(&site, "carrier").await;
     assert_eq!(refuse_after(&[1, 4, 16], "carrier").await, 0);
     assert_eq!(refuse_after(&[64], "carrier").await, 1);
-    assert_eq!(refuse_after(&[60, 1, 4, 16, 16, 16], "limit").await, 1);
-    assert_eq!(refuse_after(&[16], "unreachable").await, 1);
-    assert_eq!(refuse_after(&[16, 64], "carrier").await, 2);
+    assert_eq!(refuse_after(&[60, 5, 5, 5, 5, 5], "limit").await, 1);
+    assert_eq!(refuse_after(&[5, 1], "carrier").await, 1);
+    assert_eq!(refuse_after(&[4], "unreachable").await, 1);
+    assert_eq!(refuse_after(&[5, 16], "carrier").await, 1);
+    assert_eq!(refuse_after(&[64], "carrier").await, 2);
     assert_eq!(site.leads("a").await, ["1 done failed"]);
 }
 

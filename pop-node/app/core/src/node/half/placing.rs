@@ -30,7 +30,7 @@ pub(crate) struct Placing {
     answer_by: Instant,
     /// The values of `StatusCallbackEvent`.
     events: Vec<&'static str>,
-    /// Set only while it is certain that the callee has not rung.
+    /// Set only while nothing shows that the callee has rung.
     pub(super) congestion: Option<Congestion>,
 }
 
@@ -38,6 +38,8 @@ fn read_congestion(reject: &CallReject) -> Option<Congestion> {
     congestion_cause(reject).map(|cause| match cause {
         EndCause::Rejected => Congestion::Carrier,
         EndCause::Overload | EndCause::Refused(_) => Congestion::Limit,
+        // The INVITE was sent and only the responses may be lost, so it must not be repeated without end.
+        _ if reject.status == u32::from(SipStatus::REQUEST_TIMEOUT) => Congestion::Carrier,
         _ => Congestion::Unreachable,
     })
 }
