@@ -11,6 +11,7 @@ on_both!(
     replies_go_to_the_new_user_id_if_the_number_is_hidden,
     a_customer_who_has_written_from_the_new_number_is_one_person,
     a_report_with_only_numbers_moves_a_customer_who_is_known_by_the_user_id,
+    a_request_not_to_be_called_covers_the_new_number,
 );
 
 /// That of the second sender of [`Text`], whose user id is `DE.2`.
@@ -41,6 +42,11 @@ async fn write_from_new_number(site: &Site, text: &str) {
     site.deliver("whatsapp", &Text { sender: 2, ..Text::new(text) }, false).await.ok();
 }
 
+async fn find_do_not_call_lists(site: &Site, number: &str) -> Value {
+    let check = site.api.send("POST /v1/do-not-call-checks", json!({ "number": number })).await;
+    check.ok()["lists"].take()
+}
+
 #[track_caller]
 fn assert_last_sent(log: &Log, key: &str, address: &str) {
     let last = log.lock().unwrap().last().cloned().unwrap();
@@ -65,6 +71,8 @@ async fn the_conversation_and_a_waiting_reply_follow_a_new_number(site: Site) {
     let found = site.search(NEW_PHONE).await;
     assert_eq!((&found[0]["id"], &found[0]["profile"]["phones"]), (&contact, &json!([NEW_PHONE])));
 
+    assert_eq!(find_do_not_call_lists(&site, NEW_PHONE).await, json!([]));
+
     // The old number is given to somebody else.
     let stranger = json!({
         "from": PHONE[1..], "from_user_id": "DE.3", "id": "other", "type": "text", "text": { "body": "Hello" },
@@ -72,6 +80,13 @@ async fn the_conversation_and_a_waiting_reply_follow_a_new_number(site: Site) {
     site.post("whatsapp", &whatsapp(&json!({ "messages": [stranger] }))).await;
     assert_eq!(site.messages(&id, "inbound").await.len(), 2);
     assert_ne!(site.search(PHONE).await[0]["id"], contact);
+}
+
+async fn a_request_not_to_be_called_covers_the_new_number(site: Site) {
+    begin(&site).await;
+    site.api.send("POST /v1/do-not-call-requests", json!({ "number": PHONE })).await.ok();
+    report_new_number(&site).await;
+    assert_eq!(find_do_not_call_lists(&site, NEW_PHONE).await, json!(["requests"]));
 }
 
 async fn replies_go_to_the_new_user_id_if_the_number_is_hidden(site: Site) {

@@ -13,7 +13,7 @@ use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Cell, Db, args};
 use desk_platform::{DAY, Desk, Timestamp, journal, new_id, now};
 use desk_records::contacts::consent::is_refused;
-use desk_records::contacts::events::ContactOptedOut;
+use desk_records::contacts::events::{ContactOptedOut, PhoneReplaced};
 use desk_records::contacts::import::ImportPreview;
 use desk_records::contacts::{Contact, Person, find_by_phone, phone_hash};
 use desk_records::numbers::read_number;
@@ -148,6 +148,18 @@ pub(super) async fn add_person(_: &Desk, db: &mut Db, event: &ContactOptedOut) -
     let Some(person) = Person::find(db, &event.contact_id).await? else { return Ok(()) };
     for number in person.phone_hashes(db).await? {
         add_request(db, &number).await?;
+    }
+    Ok(())
+}
+
+/// Extends a request not to be called to the person's new number.
+pub(super) async fn follow_new_number(_: &Desk, db: &mut Db, event: &PhoneReplaced) -> Result<()> {
+    let mut has_asked = false;
+    for number in &event.old {
+        has_asked |= find_lists(db, number).await?.iter().any(|list| list == REQUESTS);
+    }
+    for number in event.new.iter().filter(|_| has_asked) {
+        add_request(db, number).await?;
     }
     Ok(())
 }

@@ -37,7 +37,7 @@ use desk_platform::packs::MARKET;
 use desk_platform::store::{Db, Treatment, args};
 use desk_platform::{App, Desk};
 use desk_records::calls::events::TicketWrapped;
-use desk_records::contacts::events::ContactOptedOut;
+use desk_records::contacts::events::{ContactOptedOut, PhoneReplaced};
 use desk_records::personal_data;
 
 use self::rules::HOLDS;
@@ -62,6 +62,7 @@ pub fn register(app: &mut App) {
     app.on::<DocumentDeleted>(delete);
     app.on::<TicketWrapped>(outcomes::dispose);
     app.on::<ContactOptedOut>(do_not_call::add_person);
+    app.on::<PhoneReplaced>(do_not_call::follow_new_number);
     app.on::<BackupRestored>(stop_all);
     app.task(|desk| Box::pin(dialler::run(desk)));
     app.periodic("campaigns", CANCEL_INTERVAL, |desk| Box::pin(placing::cancel_stopped(desk)));

@@ -30,6 +30,12 @@ pub struct ContactMarkedMinor {
     pub contact_id: ContactId,
 }
 
+/// A provider has reported a person's new number. Each list has the hashes of a number's forms.
+pub struct PhoneReplaced {
+    pub old: Vec<String>,
+    pub new: Vec<String>,
+}
+
 /// The person has asked not to be called. It may be repeated.
 pub struct ContactOptedOut {
     pub contact_id: ContactId,

@@ -34,6 +34,7 @@ pub use self::api::ContactView;
 pub use self::area::Area;
 use self::events::{
     ContactCreated, ContactMarkedMinor, ContactMerged, ContactUnmerged, ContactUpdated,
+    PhoneReplaced,
 };
 pub use self::profile::Profile;
 use crate::confinement::Record;
@@ -454,7 +455,8 @@ impl Person {
                 publish(desk, db, ContactUpdated { contact_id: member.id }).await?;
             }
         }
-        Ok(())
+        let hashes = |all: &[String]| all.iter().map(|it| phone_hash(&desk.keys, it)).collect();
+        publish(desk, db, PhoneReplaced { old: hashes(old), new: hashes(new) }).await
     }
 
     /// Returns the hashes of the members' numbers.
