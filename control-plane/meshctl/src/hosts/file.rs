@@ -31,8 +31,8 @@ pub(super) struct HostFile {
     pub(super) desk: Option<DeskFiles>,
     /// The listeners of the other hosts that are up.
     pub(super) targets: Vec<Target>,
-    /// That of the menu, with which the host tests its way to desk.
-    #[serde(default)]
+    /// That of the menu, with which the host tests its way to desk. 0.4.0 refuses a file that has it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) reach: Vec<String>,
     /// What remains to be done after joining.
     pub(super) advice: Vec<String>,

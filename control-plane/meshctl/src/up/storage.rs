@@ -259,8 +259,8 @@ mod tests {
             assert_eq!(of_url, check_tls_files(&[], &variables, is_system).is_ok(), "{path}");
             of_url
         };
-        assert!(check("/etc/voxmesh/ca.pem", true) && check("/home/me/ca.pem", false));
-        assert!(!check("/home/me/ca.pem", true) && !check("/tmp/ca.pem", true));
+        assert!(check("/etc/voxmesh/ca.pem", true) && check("/run/user/1/ca.pem", false));
+        assert!(!check("/run/user/1/ca.pem", true) && !check("/tmp/ca.pem", true));
         assert!(!check("ca.pem", false));
     }
 
