@@ -40,6 +40,8 @@ struct Talk {
     caller: Phone,
     callee: Phone,
     sequence: u16,
+    /// The POP's own packets that the callee got while the hosts were still finding each other.
+    silence: u16,
 }
 
 fn address(is_v6: bool, subnet: u8, end: u8) -> Result<IpAddr> {
@@ -95,14 +97,14 @@ impl Talk {
         let call = carriers
             .call(0, number, caller.socket.local_addr()?, callee.socket.local_addr()?)
             .await?;
-        Ok(Self { layout, scene, carriers, call, caller, callee, sequence: 65_000 })
+        Ok(Self { layout, scene, carriers, call, caller, callee, sequence: 65_000, silence: 0 })
     }
 
     /// The caller sends a packet, whose payload is returned.
     fn send_next(&mut self, payload_type: u8) -> Result<[u8; 160]> {
         self.sequence = self.sequence.wrapping_add(1);
         let timestamp = u32::from(self.sequence.wrapping_sub(65_000)) * 160;
-        let payload = [self.sequence as u8; 160];
+        let payload = [self.sequence as u8 & 0x7f; 160];
         let header =
             [&[0x80, payload_type][..], &self.sequence.to_be_bytes(), &timestamp.to_be_bytes()];
         self.caller
@@ -124,6 +126,7 @@ impl Talk {
             if buffer[12..length] == payload {
                 return Ok(Some((buffer[..12].to_vec(), source)));
             }
+            self.silence += u16::from(buffer[12..length] == [0xff; 160]);
         }
         Ok(None)
     }
@@ -134,7 +137,7 @@ impl Talk {
         let mut last: Option<u16> = None;
         for _ in 0..packets {
             let (header, _) = self.send(0, SOON)?.context("a packet was lost")?;
-            let sequence = u16::from_be_bytes([header[2], header[3]]);
+            let sequence = u16::from_be_bytes([header[2], header[3]]).wrapping_sub(self.silence);
             ensure!(last.replace(sequence).is_none_or(|last| last.wrapping_add(1) == sequence));
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -333,7 +336,10 @@ async fn expect_whole_call(is_v6: bool, layout: Layout, setup: [&str; 2]) -> Res
     let near = talk.scene.wait_for_cdrs("fra1", 1).await?.remove(0)["quality_in"].take();
     let far = talk.scene.wait_for_cdrs(far_pop, 1).await?.remove(0)["quality_out"].take();
     let packets = talk.sequence.wrapping_sub(65_003);
-    assert_eq!([&near["received"], &near["lost"], &far["sent"]], [packets, 3, packets].each_ref());
+    assert_eq!(
+        [&near["received"], &near["lost"], &far["sent"]],
+        [packets, 3, packets + talk.silence].each_ref()
+    );
     shell("ip link delete near; ip link delete far; nft flush ruleset")?;
     Ok(source)
 }

@@ -1,7 +1,7 @@
 //! Silence for a peer that sends RTP only after it has received some (latching, RFC 7362; RFC 6263).
 //!
 //! Two such peers would wait for each other forever. Short bursts are sent at doubling intervals until the peer
-//! sends, and none after an interval in which it was sent anything else.
+//! sends or has been sent as much other audio, and none after an interval in which it was sent anything else.
 
 use proto::id::LegId;
 use proto::time::{Duration, Instant};
@@ -62,6 +62,10 @@ impl Media {
         }
         // The kernel must not relay with sequence numbers that are used here.
         self.end_flows(id);
+        let sent = self.legs.get(&id).map_or(0, |leg| leg.outgoing.packets);
+        if sent - solicitation.sent >= u64::from(BURST_PACKETS) {
+            return;
+        }
         if let Some(packet_time) = self.send_silence(id, &mut solicitation, now) {
             solicitation.burst += 1;
             solicitation.due = now + packet_time;

@@ -78,6 +78,7 @@ fn no_silence_goes_to_a_peer_that_holds_or_already_gets_audio() {
     let far = open(&mut media, 6, Codec::Pcmu);
     connect(&mut media, LEG, MediaPeer::Leg(far));
     assert!(talk(&mut media, far, 0, 0..3_000).is_empty());
+    assert!(played(&mut media, 3_000..10_000).is_empty(), "a later pause stays one");
 }
 
 #[test]
