@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use proto::control::routing_client::RoutingClient;
-use proto::control::{FailoverProof, TestTrunkRequest};
+use proto::control::{FailoverProof, Pop, TestTrunkRequest};
 use serde_json::{Value, json};
 
 use crate::connect::{Mesh, new_request_id};
+use crate::hosts::host_of;
+use crate::refusal::Refusal;
 use crate::table::{Printer, note};
 use crate::trunks::proof::Proof;
 
@@ -63,14 +65,15 @@ pub(crate) async fn run(test: TestTrunk, mesh: &Mesh, printer: &Printer) -> Resu
     let mut waiting_pops = None;
     while Instant::now() < deadline {
         let ask = async |channel, request| RoutingClient::new(channel).test_trunk(request).await;
-        let response = mesh.call(request.clone(), ask).await?;
+        let response = mesh.call(request.clone(), ask).await.map_err(add_standby_fix)?;
         request.pop_id = response.pop_id;
         let answer = response.answer.unwrap_or_default();
         let document: Value = serde_json::from_str(&answer.document)
             .context("the POP's response is not valid JSON")?;
         match document.get("state").and_then(Value::as_str) {
             Some("done") => {
-                return report(document, answer.words, response.proof, &request, printer);
+                return report(document, answer.words, response.proof, &request, mesh, printer)
+                    .await;
             }
             Some("waiting") if waiting_pops.is_none() => {
                 let pops = document.get("pops").and_then(Value::as_array).into_iter().flatten();
@@ -117,12 +120,39 @@ pub(crate) async fn run(test: TestTrunk, mesh: &Mesh, printer: &Printer) -> Resu
     }
 }
 
+fn add_standby_fix(mut error: anyhow::Error) -> anyhow::Error {
+    if let Some(refusal) = error.downcast_mut::<Refusal>()
+        && refusal.has_reason("NOT_TESTED")
+        && refusal.message.starts_with("no POP but")
+    {
+        let fix = "add a server with `meshctl hosts add`, or a POP on this server with `meshctl up --members 2`";
+        refusal.fix = Some(fix.into());
+    }
+    error
+}
+
+/// Warns if the carrier saw the same IP address before and after the move.
+fn describe_shared_address(origin: &str, standby: &str, pops: &[Pop]) -> Option<String> {
+    let hosts = |id: &str| {
+        let addresses =
+            pops.iter().filter(|pop| pop.pop_id == id).flat_map(|pop| &pop.sip_addresses);
+        Vec::from_iter(addresses.filter_map(|address| Some(host_of(address.split_once(':')?.1))))
+    };
+    let others = hosts(standby);
+    let shared = hosts(origin).into_iter().find(|host| others.contains(host))?;
+    Some(format!(
+        "\n{origin} and {standby} share the address {shared}, so this test does not show that the carrier \
+         follows a call to another server's address."
+    ))
+}
+
 /// Prints the verdict, and which failover tests the trunk still needs.
-fn report(
+async fn report(
     mut document: Value,
     mut words: String,
     proof: Option<FailoverProof>,
     request: &TestTrunkRequest,
+    mesh: &Mesh,
     printer: &Printer,
 ) -> Result<ExitCode> {
     let text = |pointer| document.pointer(pointer).and_then(Value::as_str);
@@ -132,12 +162,20 @@ fn report(
     let passed = works && (has_followed || !request.failover);
     if let Some(proof) = proof {
         let call_id = text("/call_id").unwrap_or_default();
-        let counts = proof.tests.iter().any(|test| test.call_id == call_id && !test.expired);
+        let counted = proof.tests.iter().find(|test| test.call_id == call_id && !test.expired);
         words += "\n";
-        if has_followed && !counts {
+        if has_followed && counted.is_none() {
             words += "\nThis test does not count: the trunk or the hosts have changed, the trunk does not accept the standby, or a node runs 0.4.0.";
         }
-        let proof = Proof::of(&proof);
+        if let Some(test) = counted.filter(|_| has_followed) {
+            // The test needs no right to list POPs, so its report does without them.
+            let pops = crate::sites::fetch_pops(mesh).await.unwrap_or_default();
+            words.extend(describe_shared_address(&test.pop_id, &test.standby_pop_id, &pops));
+        }
+        let mut proof = Proof::of(&proof);
+        if request.inbound_to.is_empty() && !request.from.is_empty() {
+            proof.set_caller(&request.from);
+        }
         words += &format!("\nFailover of trunk {}: {}.", request.trunk_id, proof.result);
         words.extend(proof.advice().map(|advice| format!(" {advice}")));
         if let Some(fields) = document.as_object_mut() {
@@ -151,4 +189,35 @@ fn report(
 /// Strips separators from a number. The node validates it.
 fn plain(typed: &str) -> String {
     typed.replace([' ', '-'], "")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_move_within_one_address_says_what_it_does_not_show() {
+        let pops = [
+            ("fra1", "udp:192.0.2.1:5060"),
+            ("fra1-2", "tls:192.0.2.1:5063"),
+            ("iad1", "udp:192.0.2.2:5060"),
+        ]
+        .map(|(id, address)| Pop {
+            pop_id: id.into(),
+            sip_addresses: vec![address.into()],
+            ..Pop::default()
+        });
+        let warning = describe_shared_address("fra1", "fra1-2", &pops).unwrap();
+        assert!(warning.contains("share the address 192.0.2.1,"), "{warning}");
+        assert_eq!(describe_shared_address("fra1", "iad1", &pops), None);
+    }
+
+    #[test]
+    fn the_next_outbound_test_keeps_the_caller_id() {
+        let missing_outbound = vec!["iad1".into()];
+        let mut proof = Proof::of(&FailoverProof { missing_outbound, ..<_>::default() });
+        assert!(proof.advice().unwrap().ends_with("--from YOUR_NUMBER --to YOUR_PHONE"));
+        proof.set_caller("+493023125000");
+        assert!(proof.advice().unwrap().ends_with("--from +493023125000 --to YOUR_PHONE"));
+    }
 }

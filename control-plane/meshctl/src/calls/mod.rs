@@ -378,7 +378,7 @@ async fn show(call: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
         if !gaps.is_empty() {
             bail!("call {call:?} was not found on the POPs that responded. {}", gaps.join(" "));
         }
-        bail!("call {call:?} was not found: it ended too long ago, or the id is wrong");
+        bail!("call {call:?} was not found in memory: `meshctl calls find` also searches the CDRs");
     }
     let halves: Vec<&Half> = halves.iter().collect();
     let mut words = Vec::new();

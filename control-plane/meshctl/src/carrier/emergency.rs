@@ -83,6 +83,10 @@ impl Context<'_> {
 }
 
 impl Flags {
+    pub(super) const fn is_given(&self) -> bool {
+        self.emergency || self.no_emergency
+    }
+
     pub(super) async fn store(&self, cx: Context<'_>, script: &Script<'_>) -> Result<Outcome> {
         let country = cx.agents_country();
         let trunks = script.read("trunks list --all").await?;
@@ -93,11 +97,11 @@ impl Flags {
         let only = if let [only] = *trunks { Some(script::text(only, "/id")) } else { None };
         let named = cx.trunk.or(only);
         ensure!(
-            named.is_some() || !(self.emergency || self.no_emergency),
+            named.is_some() || !self.is_given(),
             "there are several carriers: choose one with --id"
         );
         let find = |id: &str| trunks.iter().copied().find(|trunk| script::text(trunk, "/id") == id);
-        if let Some(id) = named.filter(|_| self.emergency || self.no_emergency)
+        if let Some(id) = named.filter(|_| self.is_given())
             && find(id).is_some_and(is_declined) != self.no_emergency
         {
             set_declined(id, self.no_emergency, script).await?;
@@ -106,7 +110,7 @@ impl Flags {
         let was_declined = is_declined(cx.browsers);
         let has_number = cx.number_in(&country).is_some();
         let is_usable = |id: &str| match find(id) {
-            _ if named == Some(id) && (self.emergency || self.no_emergency) => self.emergency,
+            _ if named == Some(id) && self.is_given() => self.emergency,
             trunk if was_declined || trunk.is_some_and(is_declined) => false,
             _ if named == Some(id) && has_number => true,
             Some(trunk) => script::text(trunk, "/default_region") == country,
@@ -202,7 +206,7 @@ async fn ensure_caller_id(
 }
 
 impl Outcome {
-    pub(super) fn describe(&self) -> String {
+    pub(super) fn describe(&self, has_test_failed: bool) -> String {
         let country = &self.country;
         let routed = self.routed.join(", ");
         let missing = match self.missing.join(", ") {
@@ -211,6 +215,10 @@ impl Outcome {
         };
         let fix = "meshctl connect --id TRUNK --emergency";
         let is_complete = self.missing.is_empty() && !self.routed.is_empty();
+        let state = match has_test_failed {
+            true => format!("Calls to {routed} have a route, but may fail: see the test below."),
+            false => format!("Every agent can call {routed}."),
+        };
         match &self.caller_id {
             _ if self.is_declined => format!(
                 "Agents cannot call {missing}, as you chose, and the workspace tells them so. To change that:\n  {fix}"
@@ -226,9 +234,26 @@ impl Outcome {
                 "Warning: calls to {routed} have a route, but no caller ID. Add a --number in {country}."
             ),
             Some(number) => format!(
-                "Every agent can call {routed}. Ask the carrier to enable emergency calls, and to register the \
+                "{state} Ask the carrier to enable emergency calls, and to register the \
                  agents' address for {number}. An agent outside {country} reaches the wrong country's service."
             ),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn emergency_calls_are_not_promised_after_a_failed_test() {
+        let outcome = Outcome {
+            country: "DE".into(),
+            routed: vec!["112".into()],
+            caller_id: Some("+493023125000".into()),
+            ..Outcome::default()
+        };
+        assert!(outcome.describe(false).starts_with("Every agent can call 112."));
+        assert!(outcome.describe(true).starts_with("Calls to 112 have a route, but may fail"));
     }
 }

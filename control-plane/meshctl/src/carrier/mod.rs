@@ -75,7 +75,8 @@ pub(crate) async fn run(args: Connect, mesh: &Mesh, printer: &Printer) -> Result
     let pops = with_members(script::texts(&browsers, "/pops"), mesh).await?;
     let country = numbers.iter().find_map(country_of).unwrap_or_else(|| format.country.to_owned());
 
-    let trunk = args.trunk.store(&pops, numbers.first(), &country, &script).await?;
+    let stored = args.trunk.store(&pops, numbers.first(), &country, &script).await?;
+    let trunk = stored.as_ref().map(|stored| stored.id.clone());
     let mut countries =
         Vec::from_iter(new_numbers.iter().filter_map(|(number, _)| country_of(number)));
     outbound::limit(&centre, args.minutes_per_day, &script).await?;
@@ -106,8 +107,9 @@ pub(crate) async fn run(args: Connect, mesh: &Mesh, printer: &Printer) -> Result
     // Many carriers refuse anonymous calls.
     let usual_caller = E164::parse(script::text(&browsers, outbound::DEFAULT_CALLER)).ok();
     let caller = numbers.first().or(usual_caller.as_ref());
-    let test = match trunk.as_deref().filter(|_| !args.no_test) {
-        Some(id) => Some(trunk::test(id, args.test_to.as_deref(), caller, &script).await?),
+    let is_only_choice = args.emergency.is_given() && numbers.is_empty() && args.test_to.is_none();
+    let test = match stored.filter(|it| !args.no_test && (it.is_written || !is_only_choice)) {
+        Some(stored) => Some(trunk::test(&stored, args.test_to.as_deref(), caller, &script).await?),
         None => None,
     };
     let addresses = addresses::list(&pops, trunk.as_deref(), &script).await?;
@@ -211,6 +213,7 @@ impl Outcome {
     fn print(&self, printer: &Printer) -> Result<ExitCode> {
         let Self { centre, trunk, countries, addresses, test, .. } = self;
         let numbers: Vec<&str> = self.numbers.iter().map(E164::as_str).collect();
+        let has_failed = test.as_ref().is_some_and(|test| !test.has_passed);
         let mut lines = Vec::new();
         if !numbers.is_empty() {
             lines.push(format!("Tenant {} takes calls to {}.", centre.tenant, numbers.join(", ")));
@@ -222,7 +225,7 @@ impl Outcome {
                 countries.join(", ")
             ));
         }
-        lines.push(self.emergency.describe());
+        lines.push(self.emergency.describe(has_failed));
         if trunk.is_some() {
             lines.push(format!(
                 "Ask the carrier to send calls to these addresses, and to accept calls and audio from them:\n  {}",
@@ -236,10 +239,6 @@ impl Outcome {
             "test": test.as_ref().map_or(&Value::Null, |test| &test.document),
         });
         printer.done(&document, &lines.join("\n\n"))?;
-        Ok(if test.as_ref().is_none_or(|test| test.has_passed) {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::FAILURE
-        })
+        Ok(if has_failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
     }
 }

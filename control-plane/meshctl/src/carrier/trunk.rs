@@ -65,15 +65,33 @@ fn source(text: &str) -> Result<String> {
     Ok(text.to_owned())
 }
 
+pub(super) struct Stored {
+    pub(super) id: String,
+    /// Whether it was created, or got settings.
+    pub(super) is_written: bool,
+    /// The command that restores how an existing trunk reached its carrier.
+    undo: Option<String>,
+}
+
+fn undo_command(id: &str, before: &Value, after: &Value) -> Option<String> {
+    let restore = |key: &str| {
+        let old = before.get(key).filter(|old| Some(*old) != after.get(key))?;
+        Some(format!(" {key}={}", old.as_str().map_or_else(|| old.to_string(), str::to_owned)))
+    };
+    let keys = ["host", "port", "transport", "media_encryption"];
+    let settings: String = keys.into_iter().filter_map(restore).collect();
+    (!settings.is_empty()).then(|| format!("meshctl trunks set {id}{settings}"))
+}
+
 impl Flags {
-    /// Creates the trunk or changes the named settings, and returns its id. Without a carrier's flags there is none.
+    /// Creates the trunk or changes the named settings. Without a carrier's flags there is none.
     pub(super) async fn store(
         &self,
         pops: &[String],
         number: Option<&E164>,
         country: &str,
         script: &Script<'_>,
-    ) -> Result<Option<String>> {
+    ) -> Result<Option<Stored>> {
         let all = script.read("trunks list --all").await?;
         let all = script::list(&all, "");
         if self.host.is_none() && self.id.is_none() {
@@ -90,16 +108,18 @@ impl Flags {
                 "trunk {id} is not a carrier's: choose another --id"
             );
             let settings = self.settings(script::text(stored, "/transport") == "tls");
-            if !settings.is_empty() || self.like.is_some() {
-                script.write(&format!("trunks set {id} {like} --"), &settings).await?;
+            if settings.is_empty() && self.like.is_none() {
+                return Ok(Some(Stored { id, is_written: false, undo: None }));
             }
-            return Ok(Some(id));
+            script.write(&format!("trunks set {id} {like} --"), &settings).await?;
+            let undo = undo_command(&id, stored, &script.read(&format!("trunks get {id}")).await?);
+            return Ok(Some(Stored { id, is_written: true, undo }));
         }
         let settings = [self.defaults(number, country)?, self.settings(false)].concat();
         let more: Vec<String> = settings.iter().map(|setting| format!("--set={setting}")).collect();
         let put = format!("trunks put {id} --pop {} --may-call own {like}", pops.join(","));
         script.write(&put, &more).await?;
-        Ok(Some(id))
+        Ok(Some(Stored { id, is_written: true, undo: None }))
     }
 
     fn choose_id(&self, all: &[Value]) -> String {
@@ -163,11 +183,12 @@ pub(super) struct Test {
 }
 
 pub(super) async fn test(
-    id: &str,
+    trunk: &Stored,
     to: Option<&str>,
     from: Option<&E164>,
     script: &Script<'_>,
 ) -> Result<Test> {
+    let id = &trunk.id;
     script.printer.hint(&format!("placing a test call through trunk {id}"));
     let to_flag = to.map(|to| format!("--to={to}"));
     let more = Vec::from_iter(
@@ -189,18 +210,52 @@ pub(super) async fn test(
     } else if has_passed {
         words
     } else {
-        format!(
-            "{words}\nEverything is stored. To correct a setting and test again:\n  meshctl connect --id {id} --test-to NUMBER FLAGS"
-        )
+        format!("{words}\n\n{}", trunk.describe_failure())
     };
     Ok(Test { has_passed, text, document })
+}
+
+impl Stored {
+    fn describe_failure(&self) -> String {
+        let id = &self.id;
+        let undo = self.undo.as_ref().map(|command| format!("\nTo go back:\n  {command}"));
+        format!(
+            "Warning: the test failed, but everything is stored. Calls through trunk {id}, including emergency \
+             calls, may now fail.\nTo correct a setting and test again:\n  \
+             meshctl connect --id {id} --test-to NUMBER FLAGS{}",
+            undo.unwrap_or_default()
+        )
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use clap::FromArgMatches as _;
+    use proto::control::Trunk;
 
     use super::*;
+    use crate::docs::TrunkDoc;
+
+    #[test]
+    fn a_failed_test_prints_the_command_that_restores_the_trunk() {
+        let set = |mut trunk: Trunk, settings: &str| {
+            settings.split(' ').for_each(|it| proto::profile::set(&mut trunk, it).unwrap());
+            trunk
+        };
+        let document = |trunk: &Trunk| serde_json::json!(TrunkDoc::from(trunk.clone()));
+        let before = set(Trunk::default(), "host=192.0.2.1 transport=udp");
+        assert_eq!(undo_command("carrier", &document(&before), &document(&before)), None);
+        for change in
+            ["transport=tls media_encryption=required", "media_encryption=offered", "port=5081"]
+        {
+            let after = set(before.clone(), change);
+            let undo = undo_command("carrier", &document(&before), &document(&after));
+            let text = Stored { id: "carrier".into(), is_written: true, undo }.describe_failure();
+            assert!(text.contains("including emergency calls, may now fail"), "{text}");
+            let (_, settings) = text.split_once("meshctl trunks set carrier ").unwrap();
+            assert_eq!(set(after, settings), before, "{text}");
+        }
+    }
 
     #[test]
     fn srtp_follows_a_change_of_the_transport_unless_a_flag_names_it() {

@@ -7,6 +7,8 @@ use crate::values::moment;
 
 pub(crate) const INBOUND: &str = "inbound";
 const OUTBOUND: &str = "outbound";
+/// Many carriers refuse anonymous calls.
+const OUTBOUND_CALLER: &str = "--from YOUR_NUMBER";
 
 #[derive(Clone, Default, Serialize)]
 pub(crate) struct Proof {
@@ -40,8 +42,8 @@ pub(crate) const fn direction(test: &FailoverTest) -> &'static str {
 /// Returns the command that tests one direction and standby.
 pub(crate) fn command(trunk: &str, direction: &str, standby: &str) -> String {
     let numbers = match direction {
-        INBOUND => "--inbound --from YOUR_PHONE --to YOUR_NUMBER",
-        _ => "--to YOUR_PHONE",
+        INBOUND => "--inbound --from YOUR_PHONE --to YOUR_NUMBER".to_owned(),
+        _ => format!("{OUTBOUND_CALLER} --to YOUR_PHONE"),
     };
     format!("meshctl trunks test {trunk} --failover --standby {standby} {numbers}")
 }
@@ -67,6 +69,13 @@ impl Proof {
             result: proof.result.clone(),
             tests: proof.tests.iter().map(stored).collect(),
             missing: outbound.chain(inbound).map(missing).collect(),
+        }
+    }
+
+    /// Puts a caller ID into the commands of the missing outbound tests.
+    pub(crate) fn set_caller(&mut self, number: &str) {
+        for test in &mut self.missing {
+            test.command = test.command.replace(OUTBOUND_CALLER, &format!("--from {number}"));
         }
     }
 

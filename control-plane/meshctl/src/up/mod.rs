@@ -51,6 +51,8 @@ pub(crate) struct Run<'a> {
     storage: storage::Storage,
     /// `--backup-to` may come with new credentials.
     is_backup_target_given: bool,
+    /// It has no lock, so another `up` may be running the services.
+    is_dry_run: bool,
 }
 
 pub(crate) async fn run(up: Up, printer: &Printer) -> Result<()> {
@@ -67,6 +69,7 @@ pub(crate) async fn run(up: Up, printer: &Printer) -> Result<()> {
     let mut run = Run::new(Host { layout, settings }, printer)?;
     run.storage = up.storage;
     run.is_backup_target_given = up.backups.has_target();
+    run.is_dry_run = up.dry_run;
     if up.dry_run {
         return run.show_plan().await;
     }
@@ -110,6 +113,7 @@ impl<'a> Run<'a> {
             has_started: false,
             storage: <_>::default(),
             is_backup_target_given: false,
+            is_dry_run: false,
         })
     }
 

@@ -78,7 +78,9 @@ impl Run<'_> {
         for role in self.host.services().collect::<Vec<_>>() {
             // A unit that is still starting or stopping holds its ports too.
             let layout = &self.host.layout;
-            let has_process = layout.is_system() && super::running::find(layout, role).is_some();
+            // With the lock of a directory, its processes are those of a killed run, and will end.
+            let may_stay = layout.is_system() || self.is_dry_run;
+            let has_process = may_stay && super::running::find(layout, role).is_some();
             let is_running = has_process || self.is_running(role)?;
             for listener in listeners.iter().filter(|listener| listener.role == role) {
                 // A running service holds its ports, and its check tests those that the operator has chosen.

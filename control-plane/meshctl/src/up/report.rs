@@ -177,8 +177,12 @@ impl Run<'_> {
             restart.extend(role.filter(|_| !update.changes.is_empty()));
             steps.extend(update.changes.iter().map(|change| format!("change {path}: {change}")));
         }
+        let mut is_beside_other = false;
         for role in self.host.services().collect::<Vec<_>>() {
-            let verb = if self.is_running(role)? { "restart" } else { "start" };
+            let layout = &self.host.layout;
+            let is_others = !layout.is_system() && super::running::find(layout, role).is_some();
+            is_beside_other |= is_others;
+            let verb = if is_others || self.is_running(role)? { "restart" } else { "start" };
             let is_needed = verb == "start" || restart.contains(&role);
             steps.extend(is_needed.then(|| format!("{verb} {}", role.unit())));
         }
@@ -193,6 +197,10 @@ impl Run<'_> {
                 .is_given()
                 .then(|| "stop desk and copy its data, unless it is there".into()),
         );
+        if is_beside_other && !steps.is_empty() {
+            self.printer
+                .hint("to apply this, first stop the running `meshctl up`, which ends all calls");
+        }
         let rules = firewall(&self.host);
         let text = match steps.is_empty() {
             true => "nothing would change".to_owned(),

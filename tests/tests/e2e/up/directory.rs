@@ -128,6 +128,8 @@ fn it_resumes_after_each_step_keeps_edits_and_connects_carriers() {
             logged(up.log(), "#login=").await?;
 
             laptop.meshctl("roles explain service/desk-main write telephony/main")?;
+            let plan = laptop.meshctl(&format!("up --dir {DIR} --dry-run"))?;
+            ensure!(!plan.contains("start "), "the services are running: {plan}");
             connect_carriers(&laptop).await?;
             laptop.0.run(&format!("kill -9 $({PROCESSES} -x desk)"))?;
             logged(up.log(), "restarting voxmesh-desk").await?;
@@ -188,6 +190,8 @@ async fn connect_carriers(laptop: &Laptop) -> Result<()> {
     laptop.refused("trunks get carrier")?;
     expect(&laptop.meshctl(&connect)?, &["trunk carrier works", "udp:192.168.1.5:5060", NUMBER])?;
     laptop.meshctl("connect --id carrier")?;
+    let chosen = laptop.meshctl("connect --id carrier --emergency")?;
+    ensure!(!chosen.contains("trunk carrier works"), "a choice places no call: {chosen}");
     let tests_with_caller_id = format!(r#"grep -c '"from":"{NUMBER}"' {DIR}/pop/data/cdr.jsonl"#);
     laptop.until(&format!("test $({tests_with_caller_id}) = 2")).await?;
     let stored = laptop.meshctl("export")?;
@@ -202,7 +206,7 @@ async fn connect_carriers(laptop: &Laptop) -> Result<()> {
     );
 
     let silent = "connect --host 127.0.0.21 --number +12025550123";
-    expect(&laptop.refused(silent)?, &["meshctl connect --id carrier-2"])?;
+    expect(&laptop.refused(silent)?, &["meshctl connect --id carrier-2", "may now fail"])?;
     expect(&laptop.meshctl("routes list")?, &["out-1 ", "out-49 ", "carrier:0:1 carrier-2:1:1"])?;
     expect(&laptop.meshctl("caps list")?, &["main-minutes", "3000"])?;
     for allowed in ["+4989123456", "+12125550100"] {

@@ -46,10 +46,16 @@ pub(super) fn failed_call(failure: &Failure) -> Finding {
         "no_region" => {
             "give the calling trunk its country: meshctl trunks set TRUNK default-region=COUNTRY"
         }
-        "rejected" => "ask the carrier to allow emergency calls from your number",
+        "rejected" => {
+            "test the trunk: meshctl trunks test TRUNK --from YOUR_NUMBER --to YOUR_PHONE. If that works, ask \
+             the carrier to allow emergency calls from your number"
+        }
         _ => "find the cause with meshctl doctor CALL-ID",
     };
-    let fix = format!("Check at once that the caller has got help. Then {repair}.");
+    let fix = format!(
+        "Check at once that the caller has got help: sip_in.from in the call's CDR is the agent's user id \
+         (see docs/guides/emergency-calls.md). Then {repair}."
+    );
     Finding::new("emergency_call_failed", &sentence, &fix).hurting(*count)
 }
 
