@@ -9,6 +9,8 @@ const RESTART_MS = 3_000;
 /** The same at a POP that may still be taking the call over, and would answer 481 until then. */
 const RESTART_ELSEWHERE_MS = 7_000;
 const STATS_INTERVAL_MS = 500;
+/** The INVITE waits for the first ICE candidate, which never comes without a usable interface. */
+const INVITE_TIMEOUT_MS = 8_000;
 
 export type CallState = "ringing" | "calling" | "connecting" | "active" | "ended";
 /** Who ended a call; `lost` is a failure of the network or a server. */
@@ -46,6 +48,8 @@ export class Call {
   readonly #context: CallContext;
   /** The POP that last showed that it has this call. */
   #holder: string | undefined;
+  /** The time that is left to send the INVITE. */
+  #inviteInMs: number;
   /** Set from a disruption until audio arrives again. */
   #outage: { silentMs: number; statsInMs: number; packets?: number } | undefined;
 
@@ -56,6 +60,10 @@ export class Call {
     this.ticket = ticket;
     this.peer = session.remote_identity.uri.user ?? "";
     this.state = session.direction === "incoming" ? "ringing" : "calling";
+    this.#inviteInMs = this.state === "calling" ? INVITE_TIMEOUT_MS : Infinity;
+    session.on("sending", () => {
+      this.#inviteInMs = Infinity;
+    });
     if (session.connection) this.#watch(session.connection);
     session.on("peerconnection", ({ peerconnection }) => this.#watch(peerconnection));
     // An ICE-lite POP learns our addresses from our packets, and gathering all can take 40 s.
@@ -119,6 +127,8 @@ export class Call {
 
   /** @internal */
   handleTick(elapsedMs: number): void {
+    this.#inviteInMs -= elapsedMs;
+    if (this.#inviteInMs <= 0) this.#end("lost", "No Network");
     this.#apply();
     const outage = this.#outage;
     const pop = this.#context.pop();

@@ -127,7 +127,7 @@ class FakeSender {
   }
 }
 
-class FakeConnection extends EventTarget {
+export class FakeConnection extends EventTarget {
   iceGatheringState = "complete";
   signalingState = "stable";
   localDescription = { sdp: "v=0\r\n" };

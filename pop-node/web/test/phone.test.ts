@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { Phone, type PhoneOptions } from "../src/phone";
-import { devices, FakeSocket, microphone, pass, token } from "./fakes";
+import { devices, type FakeConnection, FakeSocket, microphone, pass, token } from "./fakes";
 
 const POPS = ["wss://a.example", "wss://b.example"];
 const PING = "\r\n\r\n";
@@ -51,6 +51,26 @@ async function talk(phone: Phone, id: string, ticket: string): Promise<void> {
 }
 
 const sentBye = () => FakeSocket.last.take().some((text) => text.startsWith("BYE"));
+
+test("a call without an ICE candidate fails, and one that rings does not", async (context) => {
+  const phone = await start(context);
+  register();
+  const wait = async (seconds: number) => {
+    for (let second = 0; second < seconds; second++) {
+      await pass(1_000);
+      FakeSocket.last.receive("\r\n");
+    }
+  };
+  const stuck = phone.dial("112");
+  (stuck.connection as unknown as FakeConnection).iceGatheringState = "gathering";
+  await wait(7);
+  assert.equal(stuck.state, "calling");
+  await wait(1);
+  assert.deepEqual([stuck.state, stuck.ended], ["ended", { by: "lost", reason: "No Network" }]);
+  const ringing = phone.dial("112");
+  await wait(20);
+  assert.equal(ringing.state, "calling");
+});
 
 test("a failed re-INVITE sends no BYE, so the caller stays", async (context) => {
   const phone = await start(context);

@@ -3,7 +3,13 @@ import { test } from "node:test";
 import type { Agent, Item } from "voxmesh";
 import { followAvailability, forgetPause } from "../src/records/tickets/availability";
 import { failureOfDirectCall, failureOfItems } from "../src/records/tickets/failures";
-import { literalNumber, plainNumber, shortCode } from "../src/records/tickets/numbers";
+import {
+  isEmergencyNumber,
+  literalNumber,
+  plainNumber,
+  shortCode,
+} from "../src/records/tickets/numbers";
+import { INITIAL, reduce } from "../src/records/tickets/state";
 
 const NUMBER = "+493023125901";
 
@@ -13,6 +19,19 @@ test("short codes are dialled without desk, however they are typed", () => {
   assert.deepEqual(["٩١١", "۱۱۲"].map(shortCode), ["911", "112"]);
   for (const text of ["", "030 23125903", "+49112", "112 x3", "2312#12", "sip:112@example.com"])
     assert.equal(shortCode(text), undefined, text);
+});
+
+test("emergency numbers are the country's, or the common ones while those are unknown", () => {
+  const among = (known: string[]) =>
+    ["112", "911", "133", "999", "4711"].filter((number) => isEmergencyNumber(number, known));
+  assert.deepEqual(among(["112", "133"]), ["112", "911", "133"]);
+  assert.deepEqual(among([]), ["112", "911", "999"]);
+});
+
+test("the next offer does not hide that an emergency call has failed", () => {
+  const failed = reduce(INITIAL, { type: "emergency failure", message: "failed" });
+  const items = [{ ticket: "CA5b-1", channel: "voice", state: "offered" }] as Item[];
+  assert.equal(reduce(failed, { type: "items", items }).emergencyFailure, "failed");
 });
 
 test("without desk, no extension or trunk prefix becomes part of a number", () => {

@@ -325,7 +325,7 @@ fn typed_numbers_are_read_failures_are_named_and_an_outcome_is_set_later() {
         page.click("[aria-label='Call a number']").await?;
         enter_number(&page, "911").await?;
         // Without `--country`, the trunk of `desk init` has none.
-        shows(&page, r"911 is not a number that this phone can reach. \(SIP 404").await?;
+        shows(&page, r"call to 911 failed. Use another phone now. \(SIP 404").await?;
         page.wait_for("!document.querySelector('.softphone, .inbox .item')").await?;
         await_status(&page, "Available").await?;
         centre.inspect(&page, "failed").await?;

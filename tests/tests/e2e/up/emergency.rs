@@ -15,7 +15,7 @@ use super::directory::{AS_USER, CARRIER, DIR, Laptop, MESHCTL};
 use super::{NUMBER, expect, link_in, set_password};
 use crate::console::pages::{self, load_axe};
 use crate::desk::page::{click, enter_number};
-use crate::desk::test_call::await_sound;
+use crate::desk::test_call::{await_sound, await_state};
 use crate::machine::{TIMEOUT, logged, run_apart, sh};
 
 const US_NUMBER: &str = "+12025550123";
@@ -31,13 +31,16 @@ fn a_new_agent_reaches_112_110_and_911_without_permission_or_minutes() {
             let browser = BrowserOptions::new(Engine::Chromium).start(dir.path()).await?;
 
             let (mut up, admin) = start_host(&laptop, &browser, "DE").await?;
+            go(&admin, "/start").await?;
+            shows(&admin, "meshctl connect --host CARRIER-HOST").await?;
             let printed = connect(&laptop, &format!("--host {CARRIER} --number {NUMBER}"))?;
             expect(&printed, &["Every agent can call 110, 112", "agents' address"])?;
             expect(&laptop.meshctl("caps list")?, &["of 3000 + 3000 grace"])?;
             let agent = add_agent(&laptop, &browser, &admin, json!({ "roles": ["agent"] })).await?;
             call(&agent, &mut carrier, "112", NUMBER).await?;
-            use_up_minutes(&laptop, "+4989123456").await?;
             click(&agent, "Start taking calls").await?;
+            call_during_another_call(&agent, &admin, &mut carrier).await?;
+            use_up_minutes(&laptop, "+4989123456").await?;
             for number in ["110", "112"] {
                 call(&agent, &mut carrier, number, NUMBER).await?;
             }
@@ -47,9 +50,15 @@ fn a_new_agent_reaches_112_110_and_911_without_permission_or_minutes() {
             shows(&agent, "You may not call 115").await?;
             decline(&laptop, &agent, &admin).await?;
             repeat_and_add_carriers(&laptop, &admin).await?;
-            agent.close().await?;
+            check_users_fit(&admin).await?;
             admin.close().await?;
+            agent.reload().await?;
+            shows(&agent, "Connected").await?;
             up.stop(TIMEOUT);
+            open_dialog(&agent, "cannot call now. In an emergency, use another phone").await?;
+            enter_number(&agent, "112").await?;
+            shows(&agent, "call to 112 failed. Use another phone now.*did not connect").await?;
+            agent.close().await?;
             laptop.0.run(&format!("rm -r {DIR}"))?;
 
             let (_up, admin) = start_host(&laptop, &browser, "US").await?;
@@ -144,6 +153,40 @@ async fn call(agent: &Page, carrier: &mut Pbx, number: &str, caller_id: &str) ->
     let channel = carrier.event("Newchannel").await?;
     assert_eq!([&channel["Exten"], &channel["CallerIDNum"]], [number, caller_id]);
     shows(agent, &format!("Call with {number}")).await?;
+    listen_and_hang_up(agent, carrier).await
+}
+
+/// The administrator's test call stands for a customer.
+async fn call_during_another_call(agent: &Page, admin: &Page, carrier: &mut Pbx) -> Result<()> {
+    let origin: String = admin.eval("location.origin").await?;
+    admin.navigate(&format!("{origin}/test-call")).await?;
+    shows(agent, "Test call.*Ringing").await?;
+    click(agent, "Answer").await?;
+    shows(agent, "On call").await?;
+    open_dialog(agent, "only emergency numbers").await?;
+    enter_number(agent, "112").await?;
+    shows(agent, "This ends your current call").await?;
+    inspect(agent, "desk-emergency-in-call").await?;
+    click(agent, "End call and dial 112").await?;
+    assert_eq!(carrier.event("Newchannel").await?["Exten"], "112");
+    await_state(admin, "ended").await?;
+    click(agent, "Done").await?;
+    shows(agent, "Call with 112").await?;
+    listen_and_hang_up(agent, carrier).await?;
+    admin.navigate(&format!("{origin}/start")).await
+}
+
+async fn check_users_fit(admin: &Page) -> Result<()> {
+    go(admin, "/settings").await?;
+    shows(admin, "agent@example.com").await?;
+    inspect(admin, "desk-emergency-users").await?;
+    let size = json!({ "width": 1_280, "height": 800, "deviceScaleFactor": 1, "mobile": false });
+    admin.command("Emulation.setDeviceMetricsOverride", size).await?;
+    let fits = "((it) => it.scrollWidth <= it.clientWidth)";
+    admin.wait_for(&format!("{fits}(document.querySelector('table').parentElement)")).await
+}
+
+async fn listen_and_hang_up(agent: &Page, carrier: &mut Pbx) -> Result<()> {
     await_sound(agent, true, "the agent hears the carrier's echo").await?;
     click(agent, "End call").await?;
     carrier.event("Hangup").await?;
@@ -166,7 +209,12 @@ async fn decline(laptop: &Laptop, agent: &Page, admin: &Page) -> Result<()> {
     open_dialog(agent, "has chosen not to offer emergency calls").await?;
     inspect(agent, "desk-emergency-declined").await?;
     enter_number(agent, "112").await?;
-    shows(agent, "SIP 404").await?;
+    shows(agent, r"The emergency call to 112 failed. Use another phone now. \(SIP 404").await?;
+    inspect(agent, "desk-emergency-failed").await?;
+    await_status(admin, "declined").await?;
+    shows(admin, r"has declined emergency calls. Agents must use another phone.\s+Declined")
+        .await?;
+    inspect(admin, "desk-emergency-checklist-declined").await?;
     await_meshctl(laptop, "health", "An emergency call to 112 failed (no_route)").await?;
     let metric = r#"pop_recent_failures{activity="emergency_call",subject="112""#;
     laptop.0.run(&format!("curl -fs 127.0.0.1:9091/metrics | grep -F '{metric}'"))?;

@@ -104,27 +104,48 @@ const Later = () => (
   </Card>
 );
 
-function Row(props: { item: Item; isDone: boolean; isSkipped: boolean; onSkip: () => void }) {
-  const { item, isDone, isSkipped } = props;
+/** Without a number there is no carrier yet, so the command must name one. */
+function ConnectCommand() {
+  const hasNumbers = useNumbers().data?.items.length;
+  const carrier = hasNumbers ? "" : "--host CARRIER-HOST --source CARRIER-ADDRESSES ";
+  return <Command text={`meshctl connect ${carrier}--number YOUR-NUMBER`} />;
+}
+
+interface RowProps {
+  item: Item;
+  isDone: boolean;
+  /** It is done, because the operator has declined emergency calls. */
+  isDeclined: boolean;
+  isSkipped: boolean;
+  onSkip: () => void;
+}
+
+function Row(props: RowProps) {
+  const { item, isDone, isDeclined, isSkipped } = props;
+  const result = isDeclined
+    ? ({ tone: "warn", icon: "alert", word: t("Declined") } as const)
+    : ({ tone: "ok", icon: "check", word: t("Done") } as const);
   const [icon, title, text, href]: [IconName, Message, Message, string?] = ITEMS[item];
   return (
     <li class="row wrap" data-item={item} data-done={isDone}>
-      <span class={`avatar ${isDone ? "ok" : ""}`}>
-        <Icon name={isDone ? "check" : icon} />
+      <span class={`avatar ${isDone ? result.tone : ""}`}>
+        <Icon name={isDone ? result.icon : icon} />
       </span>
       <div class="grow stack tight">
         <div>
           <b>{t(title)}</b>
-          <p class="secondary">{t(text)}</p>
+          <p class="secondary">
+            {isDeclined
+              ? t("Your operator has declined emergency calls. Agents must use another phone.")
+              : t(text)}
+          </p>
         </div>
         {item === "call" && <TestCallButtons />}
-        {item === "emergency" && !isDone && (
-          <Command text="meshctl connect --number YOUR-NUMBER" />
-        )}
+        {item === "emergency" && !isDone && <ConnectCommand />}
         {item === "backup" && !isDone && <Command text="meshctl up --backup-to /mnt/backup" />}
       </div>
       {isDone ? (
-        <span class="small toned ok">{t("Done")}</span>
+        <span class={`small toned ${result.tone}`}>{result.word}</span>
       ) : (
         <Button kind="quiet" onClick={props.onSkip}>
           {isSkipped ? t("Skipped") : t("Skip")}
@@ -197,6 +218,7 @@ export function StartPage() {
                     key={item}
                     item={item}
                     isDone={Boolean(done[item])}
+                    isDeclined={item === "emergency" && emergency === "declined"}
                     isSkipped={skipped.includes(item)}
                     onSkip={() => toggle(item)}
                   />

@@ -1,12 +1,13 @@
 // Tells an agent which emergency numbers this phone reaches.
 import { SLOW } from "ui/query";
-import { me, useQuery } from "../../platform/api";
+import { me } from "../../platform/api";
 import { locale, t } from "../../platform/language";
+import { useEmergencyNumbers } from "../../records/tickets/emergency";
+import { useAgent } from "../../records/tickets/phone";
 
 /** A line in the user's card, so that an agent knows before an emergency. */
 export function EmergencyWarning() {
-  const { status, routed, missing } =
-    useQuery("GET /v1/emergency-numbers", {}, 6 * SLOW).data ?? {};
+  const { status, routed, missing } = useEmergencyNumbers(6 * SLOW) ?? {};
   if (status !== "missing" && status !== "declined") return null;
   return (
     <span class="emergency toned warn">
@@ -16,7 +17,15 @@ export function EmergencyWarning() {
 }
 
 export function EmergencyNotice() {
-  const numbers = useQuery("GET /v1/emergency-numbers", {}).data;
+  const numbers = useEmergencyNumbers();
+  const agent = useAgent();
+  // A direct call needs only the phone, which an agent who only writes does not have yet.
+  if ((agent?.phone?.otherTab ?? agent?.phone ?? agent)?.error)
+    return (
+      <div class="notice danger" role="alert">
+        {t("This phone cannot call now. In an emergency, use another phone.")}
+      </div>
+    );
   const restriction = me.value?.user?.rights.dial.length ? null : (
     <p class="secondary">{t("You may call only emergency numbers.")}</p>
   );

@@ -133,12 +133,19 @@ function FailedOffersNotice({ count }: { count: number }) {
 }
 
 export function Notices({ agent, item }: { agent?: Agent; item?: Item }) {
-  const { refusal, transfer } = usePhoneState();
+  const { refusal, emergencyFailure, transfer } = usePhoneState();
   const error = agent?.phone?.error;
   const failures = agent?.state?.phone_failures;
   const isRepeated = error && refusal === describeError(error);
   return (
     <>
+      {emergencyFailure && (
+        <Notice
+          tone="danger"
+          text={emergencyFailure}
+          onClose={() => dispatch({ type: "emergency failure" })}
+        />
+      )}
       {agent && <MicrophoneNotice agent={agent} />}
       {agent && <OutageNotice agent={agent} />}
       {failures && !outageOf(agent) ? <FailedOffersNotice count={failures} /> : null}

@@ -132,7 +132,7 @@ export function DialButton() {
   return (
     <Button
       kind="square"
-      icon="plus"
+      icon="phone"
       label={t("Call a number")}
       onClick={() => dialog.set(<DialDialog agent={agent} />)}
     />

@@ -272,11 +272,13 @@ export function Users() {
   const columns: Columns<User> = {
     [t("Name")]: (user) => <b>{user.name}</b>,
     [t("E-mail")]: (user) => user.email,
-    [t("Roles")]: ({ rights }) => rights.roles.map((role) => roleNames()[role]).join(", "),
-    [t("Skills")]: ({ rights }) =>
-      Object.entries(rights.skills)
-        .map(([skill, level]) => `${skill} ${level}`)
-        .join(", ") || undefined,
+    [t("Roles")]: ({ rights }) => (
+      <div class="long">{rights.roles.map((role) => roleNames()[role]).join(", ")}</div>
+    ),
+    [t("Skills")]: ({ rights }) => {
+      const skills = Object.entries(rights.skills).map(([skill, level]) => `${skill} ${level}`);
+      return skills.length ? <div class="long">{skills.join(", ")}</div> : undefined;
+    },
     [t("Login")]: login,
     [`#${t("Action")}`]: (user) => (
       <span class="row end">

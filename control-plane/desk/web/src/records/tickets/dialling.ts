@@ -1,13 +1,14 @@
 // Reads typed numbers, and places calls.
 import { dialog } from "ui";
 import { Problem } from "ui/query";
-import type { Agent } from "voxmesh";
+import type { Agent, VoxmeshError } from "voxmesh";
 import { me, Refusal, request } from "../../platform/api";
 import { openConfirmation } from "../../platform/form";
 import { t } from "../../platform/language";
 import { waitUntil } from "../../platform/wait";
+import { describeEmergencyFailure, isEmergency } from "./emergency";
 import { isCall } from "./items";
-import { describeNumberError } from "./names";
+import { describeError, describeNumberError } from "./names";
 import { plainNumber } from "./numbers";
 import { dispatch, liveCallOf, phoneOf } from "./phone";
 
@@ -47,16 +48,14 @@ export function prepareCall({ number, extension }: Destination) {
   dispatch({ type: "extension", extension: extension ? { number, digits: extension } : undefined });
 }
 
-/** A call that only rings must not hold up what may be an emergency call. */
-async function declineRingingCall(agent: Agent) {
-  const call = liveCallOf(agent);
-  if (call?.state !== "ringing") return;
-  call.hangUp();
+async function endCall(agent: Agent) {
+  liveCallOf(agent)?.hangUp();
   await waitUntil(() => !liveCallOf(agent), CHECK_TIMEOUT_MS);
 }
 
 async function dialDirectly(agent: Agent, number: string) {
-  await declineRingingCall(agent);
+  // A call that only rings must not hold up what may be an emergency call.
+  if (liveCallOf(agent)?.state === "ringing") await endCall(agent);
   if (liveCallOf(agent)) throw new Error(t("Finish your call first."));
   const phone = phoneOf(agent);
   await phone.takeOver();
@@ -64,6 +63,31 @@ async function dialDirectly(agent: Agent, number: string) {
   if (!(await waitUntil(() => phone.state === "ready", CONNECT_TIMEOUT_MS)))
     throw new Error(t("The phone did not connect."));
   phone.dial(number);
+}
+
+/** Ends any other call. A failure is also shown on the page, as the dialog may have been closed. */
+async function dialEmergency(agent: Agent, number: string) {
+  dispatch({ type: "emergency failure" });
+  try {
+    await endCall(agent);
+    await dialDirectly(agent, number);
+  } catch (error) {
+    const message = describeEmergencyFailure(number, describeError(error as VoxmeshError));
+    dispatch({ type: "emergency failure", message });
+    throw new Error(message);
+  }
+}
+
+/** The phone has one call at a time, so the other call cannot be held. */
+async function placeEmergencyCall(agent: Agent, number: string) {
+  const call = liveCallOf(agent);
+  if (!call || call.state === "ringing") return dialEmergency(agent, number);
+  openConfirmation(
+    t("Call {0}", number),
+    t("This ends your current call."),
+    () => dialEmergency(agent, number),
+    t("End call and dial {0}", number),
+  );
 }
 
 /** A call does not depend on desk, so there is no warning while that is down. */
@@ -82,6 +106,7 @@ async function findWarning(number: string) {
 export async function placeCall(agent: Agent, destination: Destination) {
   const { number } = destination;
   dispatch({ type: "refusal", message: "" });
+  if (isEmergency(number)) return placeEmergencyCall(agent, number);
   if (!number.startsWith("+")) return dialDirectly(agent, number);
   if (liveCallOf(agent)) throw new Error(t("Finish your call first."));
   prepareCall(destination);

@@ -10,6 +10,13 @@ const compact = (text: string) =>
 /** Returns an emergency number, short code, internal extension or service code. */
 export const shortCode = (text: string) => /^(\d{1,6}|[*#][\d*#]{1,63})$/.exec(compact(text))?.[0];
 
+/** What a mobile phone without a SIM treats as such (3GPP TS 22.101, section 10.1.1). */
+const COMMON_EMERGENCY_NUMBERS = ["112", "911", "000", "08", "110", "118", "119", "999"];
+
+/** `known` has the country's numbers, if desk has told them. 112 and 911 count everywhere. */
+export const isEmergencyNumber = (number: string, known: string[]) =>
+  (known.length ? ["112", "911", ...known] : COMMON_EMERGENCY_NUMBERS).includes(number);
+
 /** Returns the digits, with their plus, of a text that has nothing to interpret. */
 export function literalNumber(text: string): string | undefined {
   const hasTrunkPrefix = /\+.*\(\s*0/.test(text.normalize("NFKC"));

@@ -5,6 +5,7 @@ import { Agent, type CallControls, type Item, type Message, Phone } from "voxmes
 import { can, me, onUserChange, request, type Schemas } from "../../platform/api";
 import { chosenDevices, listDevices, ring, ringBack, speaker } from "./audio";
 import { followAvailability } from "./availability";
+import { describeEmergencyFailure, isEmergency } from "./emergency";
 import { failureOfDirectCall, failureOfItems } from "./failures";
 import { isCall, isOffer } from "./items";
 import { describeError, describeFailure } from "./names";
@@ -77,10 +78,16 @@ function followFailures(own: Agent) {
     const call = lastCallOf(own);
     const before = items;
     items = own.state?.items ?? [];
-    const failure =
-      failureOfItems(before, items, call) ??
-      (call && call.id === liveId ? failureOfDirectCall(call) : undefined);
+    const direct = call && call.id === liveId ? failureOfDirectCall(call) : undefined;
     liveId = liveCallOf(own)?.id;
+    if (direct?.party && isEmergency(direct.party)) {
+      const message = describeEmergencyFailure(
+        direct.party,
+        direct.status && `SIP ${direct.status}`,
+      );
+      return dispatch({ type: "emergency failure", message });
+    }
+    const failure = failureOfItems(before, items, call) ?? direct;
     if (failure) showRefusal(describeFailure(failure));
   };
 }

@@ -5,6 +5,8 @@ export interface State {
   waiting: WaitingTicket[];
   /** Why the last command or call failed. */
   refusal: string;
+  /** Unlike a refusal, it stays when the next call is offered. */
+  emergencyFailure?: string;
   /** When the last call began, which its item forgets at each hold. A direct call's id stands for a ticket. */
   answered?: { ticket: string; at: number };
   /** The extension of the number that was called last, which is dialled by DTMF. */
@@ -30,6 +32,7 @@ export type Action =
   | { type: "direct call"; id: string; now: number }
   | { type: "waiting"; tickets: WaitingTicket[] }
   | { type: "refusal"; message: string }
+  | { type: "emergency failure"; message?: string }
   | { type: "extension"; extension?: State["extension"] }
   | { type: "transfer"; transfer?: Transfer };
 
@@ -48,6 +51,8 @@ export function reduce(state: State, action: Action): State {
       return { ...state, waiting: action.tickets };
     case "refusal":
       return { ...state, refusal: action.message };
+    case "emergency failure":
+      return { ...state, emergencyFailure: action.message };
     case "extension":
       return { ...state, extension: action.extension };
     case "transfer":

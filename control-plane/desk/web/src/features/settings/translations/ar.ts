@@ -196,6 +196,7 @@ export const catalogue: typeof es = {
   "Data and actions": "البيانات والإجراءات",
   "Data region": "منطقة البيانات",
   Days: "الأيام",
+  Declined: "مرفوض",
   Default: "افتراضي",
   "Delete after (days)": "الحذف بعد (بالأيام)",
   "Delete step": "حذف الخطوة",
@@ -781,6 +782,8 @@ export const catalogue: typeof es = {
     "يربط مشغّل النظام شركة اتصالات ويستورد أرقامها، فتظهر هنا.",
   "Your operator connects a carrier, and you choose each number's menu.":
     "يربط مشغّل النظام شركة اتصالات، وتختار أنت القائمة الصوتية لكل رقم.",
+  "Your operator has declined emergency calls. Agents must use another phone.":
+    "اختار مشغّل النظام عدم توفير مكالمات الطوارئ. يجب على الموظفين استخدام هاتف آخر.",
   "Your operator must set up a recording store first.": "يجب أن يُعدّ المشغّل مخزنًا للتسجيلات أولًا.",
   "Your operator routes them to a carrier, which must have your agents' address.":
     "يوجّهها مشغّل النظام إلى شركة اتصالات يجب أن يكون لديها عنوان موظفيك.",

@@ -204,6 +204,7 @@ export const catalogue: typeof es = {
   "Data and actions": "Daten und Aktionen",
   "Data region": "Datenregion",
   Days: "Tage",
+  Declined: "Abgelehnt",
   Default: "Standard",
   "Delete after (days)": "Löschen nach (Tage)",
   "Delete step": "Schritt löschen",
@@ -813,6 +814,8 @@ export const catalogue: typeof es = {
     "Ihr Betreiber bindet einen Carrier an und importiert dessen Nummern. Sie erscheinen dann hier.",
   "Your operator connects a carrier, and you choose each number's menu.":
     "Ihr Betreiber bindet einen Carrier an, und Sie wählen für jede Nummer das Menü.",
+  "Your operator has declined emergency calls. Agents must use another phone.":
+    "Ihr Betreiber hat Notrufe abgelehnt. Agenten müssen ein anderes Telefon nutzen.",
   "Your operator must set up a recording store first.":
     "Ihr Betreiber muss zuerst einen Speicher für Aufzeichnungen einrichten.",
   "Your operator routes them to a carrier, which must have your agents' address.":

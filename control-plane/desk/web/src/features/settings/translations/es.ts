@@ -201,6 +201,7 @@ export const catalogue = {
   "Data and actions": "Datos y acciones",
   "Data region": "Región de los datos",
   Days: "Días",
+  Declined: "Rechazado",
   Default: "Predeterminado",
   "Delete after (days)": "Eliminar tras (días)",
   "Delete step": "Eliminar el paso",
@@ -808,6 +809,8 @@ export const catalogue = {
     "Su equipo de sistemas conecta un operador e importa sus números. Después aparecen aquí.",
   "Your operator connects a carrier, and you choose each number's menu.":
     "Su equipo de sistemas conecta un operador y usted elige el menú de cada número.",
+  "Your operator has declined emergency calls. Agents must use another phone.":
+    "Su equipo de sistemas ha rechazado las llamadas de emergencia. Los agentes deben usar otro teléfono.",
   "Your operator must set up a recording store first.":
     "Su operador debe configurar antes un almacén de grabaciones.",
   "Your operator routes them to a carrier, which must have your agents' address.":

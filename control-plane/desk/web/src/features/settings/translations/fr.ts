@@ -203,6 +203,7 @@ export const catalogue: typeof es = {
   "Data and actions": "Données et actions",
   "Data region": "Région des données",
   Days: "Jours",
+  Declined: "Refusé",
   Default: "Par défaut",
   "Delete after (days)": "Supprimer après (jours)",
   "Delete step": "Supprimer l’étape",
@@ -817,6 +818,8 @@ export const catalogue: typeof es = {
     "Votre exploitant raccorde un opérateur et importe ses numéros. Ils apparaissent ensuite ici.",
   "Your operator connects a carrier, and you choose each number's menu.":
     "Votre exploitant raccorde un opérateur, et vous choisissez le menu de chaque numéro.",
+  "Your operator has declined emergency calls. Agents must use another phone.":
+    "Votre exploitant a refusé les appels d’urgence. Les agents doivent utiliser un autre téléphone.",
   "Your operator must set up a recording store first.":
     "Votre exploitant doit d'abord configurer un stockage des enregistrements.",
   "Your operator routes them to a carrier, which must have your agents' address.":

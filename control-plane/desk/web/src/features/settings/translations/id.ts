@@ -199,6 +199,7 @@ export const catalogue: typeof es = {
   "Data and actions": "Data dan tindakan",
   "Data region": "Wilayah data",
   Days: "Hari",
+  Declined: "Ditolak",
   Default: "Bawaan",
   "Delete after (days)": "Hapus setelah (hari)",
   "Delete step": "Hapus langkah",
@@ -799,6 +800,8 @@ export const catalogue: typeof es = {
     "Pengelola sistem Anda menyambungkan operator telepon dan mengimpor nomornya. Nomor itu lalu muncul di sini.",
   "Your operator connects a carrier, and you choose each number's menu.":
     "Pengelola sistem Anda menyambungkan operator telepon, dan Anda memilih menu untuk tiap nomor.",
+  "Your operator has declined emergency calls. Agents must use another phone.":
+    "Pengelola sistem Anda menolak panggilan darurat. Agen harus menggunakan telepon lain.",
   "Your operator must set up a recording store first.":
     "Operator Anda harus menyiapkan penyimpanan rekaman terlebih dahulu.",
   "Your operator routes them to a carrier, which must have your agents' address.":

@@ -196,6 +196,7 @@ export const catalogue: typeof es = {
   "Data and actions": "データとアクション",
   "Data region": "データリージョン",
   Days: "対象日",
+  Declined: "提供しない",
   Default: "既定",
   "Delete after (days)": "削除までの日数",
   "Delete step": "ステップを削除",
@@ -794,6 +795,8 @@ export const catalogue: typeof es = {
     "運用担当者が通信事業者を接続して番号をインポートすると、ここに表示されます。",
   "Your operator connects a carrier, and you choose each number's menu.":
     "運用担当者が通信事業者を接続した後、番号ごとにメニューを選択します。",
+  "Your operator has declined emergency calls. Agents must use another phone.":
+    "運用担当者は緊急通報を提供しないことを選択しました。エージェントは別の電話を使う必要があります。",
   "Your operator must set up a recording store first.":
     "先に運用担当者が録音の保存先を設定する必要があります。",
   "Your operator routes them to a carrier, which must have your agents' address.":

@@ -203,6 +203,7 @@ export const catalogue: typeof es = {
   "Data and actions": "Dados e ações",
   "Data region": "Região dos dados",
   Days: "Dias",
+  Declined: "Recusado",
   Default: "Padrão",
   "Delete after (days)": "Excluir após (dias)",
   "Delete step": "Excluir etapa",
@@ -810,6 +811,8 @@ export const catalogue: typeof es = {
     "O operador do sistema conecta uma operadora e importa os números dela. Depois, eles aparecem aqui.",
   "Your operator connects a carrier, and you choose each number's menu.":
     "O operador do sistema conecta uma operadora, e você escolhe o menu de cada número.",
+  "Your operator has declined emergency calls. Agents must use another phone.":
+    "O operador do sistema recusou as chamadas de emergência. Os agentes devem usar outro telefone.",
   "Your operator must set up a recording store first.":
     "O operador precisa configurar antes um armazenamento de gravações.",
   "Your operator routes them to a carrier, which must have your agents' address.":

@@ -193,6 +193,7 @@ export const catalogue: typeof es = {
   "Data and actions": "数据和操作",
   "Data region": "数据区域",
   Days: "日期",
+  Declined: "已拒绝",
   Default: "默认",
   "Delete after (days)": "删除期限（天）",
   "Delete step": "删除步骤",
@@ -774,6 +775,8 @@ export const catalogue: typeof es = {
     "运维人员接入运营商并导入号码后，号码会显示在这里。",
   "Your operator connects a carrier, and you choose each number's menu.":
     "由运维人员接入运营商，您为每个号码选择菜单。",
+  "Your operator has declined emergency calls. Agents must use another phone.":
+    "您的运维人员已选择不提供紧急呼叫。坐席必须使用其他电话。",
   "Your operator must set up a recording store first.": "运维人员须先设置录音存储。",
   "Your operator routes them to a carrier, which must have your agents' address.":
     "运维人员将其路由到运营商，运营商必须登记坐席的地址。",

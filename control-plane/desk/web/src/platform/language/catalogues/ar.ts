@@ -358,6 +358,7 @@ export const catalogue: Catalogue = {
     "لم يتم إعداد مكالمات الطوارئ. استخدم هاتفًا آخر وأبلغ المسؤول.",
   "End all sessions": "إنهاء كل الجلسات",
   "End call": "إنهاء المكالمة",
+  "End call and dial {0}": "إنهاء المكالمة والاتصال بـ {0}",
   "End consultation": "إنهاء الاستشارة",
   "End the session": "إنهاء الجلسة",
   "End unknown": "النهاية غير معروفة",
@@ -1070,6 +1071,8 @@ export const catalogue: Catalogue = {
   "The e-mail address is the same, but anybody could have typed it.":
     "عنوان البريد متطابق، لكن كان بإمكان أي شخص كتابته.",
   "The e-mail address is the same.": "عنوان البريد متطابق.",
+  "The emergency call to {0} failed. Use another phone now.":
+    "فشلت مكالمة الطوارئ إلى {0}. يرجى استخدام هاتف آخر فورًا.",
   "The file cannot be read: {0}.": "تتعذر قراءة الملف: {0}.",
   "The file has no rows.": "لا توجد صفوف في الملف.",
   "The flow {0} handed over.": "أحال التدفق {0} المحادثة.",
@@ -1163,10 +1166,13 @@ export const catalogue: Catalogue = {
     "سيؤدي هذا إلى حذف ما يخص {0} من بيانات ورسائل وتذاكر وملاحظات وتسجيلات، ولا يمكن التراجع عنه.",
   "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
     "سيؤدي هذا إلى حذف السجل المستورد لـ {0}، مع مكالماته: {1}. وتبقى طلبات التوجيه.",
+  "This ends your current call.": "سيؤدي هذا إلى إنهاء مكالمتك الحالية.",
   "This is your test call": "هذه مكالمتك التجريبية",
   "This link was already used, or has expired.": "سبق استخدام هذا الرابط، أو انتهت صلاحيته.",
   "This message cannot be shown completely.": "يتعذر عرض هذه الرسالة كاملة.",
   "This message was deleted.": "حُذفت هذه الرسالة.",
+  "This phone cannot call now. In an emergency, use another phone.":
+    "لا يمكن الاتصال من هذا الهاتف الآن. في حالة الطوارئ، يرجى استخدام هاتف آخر.",
   "This resolves the conversation and blocks its sender, whose later messages are resolved at once. Reopening it unblocks the sender.":
     "سيؤدي هذا إلى حل المحادثة وحظر مرسلها، وتُحل رسائله اللاحقة فورًا. إعادة فتحها ترفع الحظر عنه.",
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":

@@ -365,6 +365,7 @@ export const catalogue: Catalogue = {
     "Notrufe sind nicht eingerichtet. Verwenden Sie ein anderes Telefon und informieren Sie Ihren Administrator.",
   "End all sessions": "Alle Sitzungen beenden",
   "End call": "Auflegen",
+  "End call and dial {0}": "Auflegen und {0} anrufen",
   "End consultation": "Rückfrage beenden",
   "End the session": "Sitzung beenden",
   "End unknown": "Ende unbekannt",
@@ -1093,6 +1094,8 @@ export const catalogue: Catalogue = {
   "The e-mail address is the same, but anybody could have typed it.":
     "Die E-Mail-Adresse ist gleich, aber jeder könnte sie eingegeben haben.",
   "The e-mail address is the same.": "Die E-Mail-Adresse ist gleich.",
+  "The emergency call to {0} failed. Use another phone now.":
+    "Der Notruf an {0} ist fehlgeschlagen. Nutzen Sie sofort ein anderes Telefon.",
   "The file cannot be read: {0}.": "Die Datei kann nicht gelesen werden: {0}.",
   "The file has no rows.": "Die Datei enthält keine Zeilen.",
   "The flow {0} handed over.": "Der Flow {0} hat übergeben.",
@@ -1193,12 +1196,15 @@ export const catalogue: Catalogue = {
     "Dies löscht die Daten, Nachrichten, Fälle, Notizen und Aufzeichnungen von {0} und lässt sich nicht rückgängig machen.",
   "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
     "Dies löscht den importierten Verlauf von {0} samt Anrufen: {1}. Tickets bleiben erhalten.",
+  "This ends your current call.": "Damit wird Ihr laufender Anruf beendet.",
   "This is your test call": "Dies ist Ihr Testanruf",
   "This link was already used, or has expired.":
     "Dieser Link wurde bereits verwendet oder ist abgelaufen.",
   "This message cannot be shown completely.":
     "Diese Nachricht kann nicht vollständig angezeigt werden.",
   "This message was deleted.": "Diese Nachricht wurde gelöscht.",
+  "This phone cannot call now. In an emergency, use another phone.":
+    "Dieses Telefon kann gerade nicht anrufen. Nutzen Sie im Notfall ein anderes Telefon.",
   "This resolves the conversation and blocks its sender, whose later messages are resolved at once. Reopening it unblocks the sender.":
     "Dies löst die Konversation und blockiert den Absender, dessen spätere Nachrichten sofort gelöst werden. Erneutes Öffnen hebt die Blockierung auf.",
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":

@@ -362,6 +362,7 @@ export const catalogue: Catalogue = {
     "Las llamadas de emergencia no están configuradas. Use otro teléfono y avise a su administrador.",
   "End all sessions": "Cerrar todas las sesiones",
   "End call": "Colgar",
+  "End call and dial {0}": "Colgar y llamar al {0}",
   "End consultation": "Terminar consulta",
   "End the session": "Cerrar la sesión",
   "End unknown": "Final desconocido",
@@ -1084,6 +1085,8 @@ export const catalogue: Catalogue = {
   "The e-mail address is the same, but anybody could have typed it.":
     "La dirección de correo es la misma, pero cualquiera pudo escribirla.",
   "The e-mail address is the same.": "La dirección de correo es la misma.",
+  "The emergency call to {0} failed. Use another phone now.":
+    "La llamada de emergencia al {0} ha fallado. Use otro teléfono ahora.",
   "The file cannot be read: {0}.": "No se puede leer el archivo: {0}.",
   "The file has no rows.": "El archivo no tiene filas.",
   "The flow {0} handed over.": "El flujo {0} la transfirió.",
@@ -1184,10 +1187,13 @@ export const catalogue: Catalogue = {
     "Esto borra los datos, mensajes, casos, notas y grabaciones de {0}, y no se puede deshacer.",
   "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
     "Se eliminará el historial importado de {0}, con sus llamadas: {1}. Los tickets se conservan.",
+  "This ends your current call.": "Esto finaliza su llamada actual.",
   "This is your test call": "Esta es su llamada de prueba",
   "This link was already used, or has expired.": "Este enlace ya se usó o ha caducado.",
   "This message cannot be shown completely.": "Este mensaje no se puede mostrar completo.",
   "This message was deleted.": "Este mensaje se eliminó.",
+  "This phone cannot call now. In an emergency, use another phone.":
+    "Este teléfono no puede llamar ahora. En una emergencia, use otro teléfono.",
   "This resolves the conversation and blocks its sender, whose later messages are resolved at once. Reopening it unblocks the sender.":
     "Esto resuelve la conversación y bloquea a su remitente, cuyos mensajes posteriores se resuelven de inmediato. Al reabrirla, se desbloquea al remitente.",
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":

@@ -363,6 +363,7 @@ export const catalogue: Catalogue = {
     "Les appels d’urgence ne sont pas configurés. Utilisez un autre téléphone et prévenez votre administrateur.",
   "End all sessions": "Fermer toutes les sessions",
   "End call": "Raccrocher",
+  "End call and dial {0}": "Raccrocher et appeler le {0}",
   "End consultation": "Terminer la consultation",
   "End the session": "Fermer la session",
   "End unknown": "Fin inconnue",
@@ -1089,6 +1090,8 @@ export const catalogue: Catalogue = {
   "The e-mail address is the same, but anybody could have typed it.":
     "L’adresse e-mail est identique, mais n’importe qui a pu la saisir.",
   "The e-mail address is the same.": "L’adresse e-mail est identique.",
+  "The emergency call to {0} failed. Use another phone now.":
+    "L’appel d’urgence au {0} a échoué. Utilisez tout de suite un autre téléphone.",
   "The file cannot be read: {0}.": "Le fichier est illisible : {0}.",
   "The file has no rows.": "Le fichier ne contient aucune ligne.",
   "The flow {0} handed over.": "Le scénario {0} a passé la main.",
@@ -1188,10 +1191,13 @@ export const catalogue: Catalogue = {
     "Cela supprime définitivement les données, messages, dossiers, notes et enregistrements de {0}.",
   "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
     "Cela supprime l’historique importé de {0}, avec ses appels : {1}. Les tickets sont conservés.",
+  "This ends your current call.": "Cela met fin à votre appel en cours.",
   "This is your test call": "Voici votre appel de test",
   "This link was already used, or has expired.": "Ce lien a déjà été utilisé, ou a expiré.",
   "This message cannot be shown completely.": "Ce message ne peut pas être affiché en entier.",
   "This message was deleted.": "Ce message a été supprimé.",
+  "This phone cannot call now. In an emergency, use another phone.":
+    "Ce téléphone ne peut pas appeler pour le moment. En cas d’urgence, utilisez un autre téléphone.",
   "This resolves the conversation and blocks its sender, whose later messages are resolved at once. Reopening it unblocks the sender.":
     "Cela résout la conversation et bloque son expéditeur, dont les messages suivants sont aussitôt résolus. La rouvrir débloque l’expéditeur.",
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":

@@ -360,6 +360,7 @@ export const catalogue: Catalogue = {
     "Panggilan darurat belum disiapkan. Gunakan telepon lain dan beri tahu administrator Anda.",
   "End all sessions": "Akhiri semua sesi",
   "End call": "Akhiri panggilan",
+  "End call and dial {0}": "Akhiri dan panggil {0}",
   "End consultation": "Akhiri konsultasi",
   "End the session": "Akhiri sesi",
   "End unknown": "Akhir tak diketahui",
@@ -1081,6 +1082,8 @@ export const catalogue: Catalogue = {
   "The e-mail address is the same, but anybody could have typed it.":
     "Alamat emailnya sama, tetapi siapa pun bisa saja mengetiknya.",
   "The e-mail address is the same.": "Alamat emailnya sama.",
+  "The emergency call to {0} failed. Use another phone now.":
+    "Panggilan darurat ke {0} gagal. Segera gunakan telepon lain.",
   "The file cannot be read: {0}.": "File tidak dapat dibaca: {0}.",
   "The file has no rows.": "File tidak berisi baris.",
   "The flow {0} handed over.": "Alur {0} menyerahkannya ke agen.",
@@ -1177,10 +1180,13 @@ export const catalogue: Catalogue = {
     "Ini menghapus data, pesan, kasus, catatan, dan rekaman {0}, dan tidak dapat diurungkan.",
   "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
     "Ini menghapus riwayat impor {0}, beserta panggilannya: {1}. Tiket tetap ada.",
+  "This ends your current call.": "Ini mengakhiri panggilan Anda saat ini.",
   "This is your test call": "Ini panggilan uji Anda",
   "This link was already used, or has expired.": "Tautan ini sudah dipakai atau kedaluwarsa.",
   "This message cannot be shown completely.": "Pesan ini tidak dapat ditampilkan seluruhnya.",
   "This message was deleted.": "Pesan ini telah dihapus.",
+  "This phone cannot call now. In an emergency, use another phone.":
+    "Telepon ini sedang tidak dapat memanggil. Dalam keadaan darurat, gunakan telepon lain.",
   "This resolves the conversation and blocks its sender, whose later messages are resolved at once. Reopening it unblocks the sender.":
     "Ini menyelesaikan percakapan dan memblokir pengirimnya, sehingga pesan berikutnya langsung diselesaikan. Blokir dicabut jika percakapan dibuka kembali.",
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":

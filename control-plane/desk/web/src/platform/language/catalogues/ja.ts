@@ -359,6 +359,7 @@ export const catalogue: Catalogue = {
     "緊急通報が設定されていません。別の電話を使用し、管理者に連絡してください。",
   "End all sessions": "全セッションを終了",
   "End call": "通話を終了",
+  "End call and dial {0}": "通話を終了して{0}に発信",
   "End consultation": "相談を終了",
   "End the session": "セッションを終了",
   "End unknown": "終了状況不明",
@@ -1077,6 +1078,8 @@ export const catalogue: Catalogue = {
   "The e-mail address is the same, but anybody could have typed it.":
     "メールアドレスは同じですが、他人が入力した可能性もあります。",
   "The e-mail address is the same.": "メールアドレスが同じです。",
+  "The emergency call to {0} failed. Use another phone now.":
+    "{0}への緊急通報に失敗しました。今すぐ別の電話を使ってください。",
   "The file cannot be read: {0}.": "ファイルを読み込めません：{0}。",
   "The file has no rows.": "ファイルに行がありません。",
   "The flow {0} handed over.": "フロー{0}から引き継がれました。",
@@ -1174,10 +1177,13 @@ export const catalogue: Catalogue = {
     "{0}のデータ、メッセージ、ケース、メモ、録音を削除します。元に戻すことはできません。",
   "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
     "{0}のインポート済み履歴（通話{1}件）を削除します。チケットは残ります。",
+  "This ends your current call.": "現在の通話は終了します。",
   "This is your test call": "これはテスト通話です",
   "This link was already used, or has expired.": "このリンクは使用済みか、有効期限が切れています。",
   "This message cannot be shown completely.": "このメッセージは一部を表示できません。",
   "This message was deleted.": "このメッセージは削除されました。",
+  "This phone cannot call now. In an emergency, use another phone.":
+    "この電話は現在発信できません。緊急時は別の電話を使ってください。",
   "This resolves the conversation and blocks its sender, whose later messages are resolved at once. Reopening it unblocks the sender.":
     "会話を解決し、送信者をブロックします。以降のメッセージはすぐに解決されます。再オープンするとブロックは解除されます。",
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":

@@ -363,6 +363,7 @@ export const catalogue: Catalogue = {
     "As chamadas de emergência não estão configuradas. Use outro telefone e avise seu administrador.",
   "End all sessions": "Encerrar todas as sessões",
   "End call": "Desligar",
+  "End call and dial {0}": "Desligar e ligar para {0}",
   "End consultation": "Encerrar consulta",
   "End the session": "Encerrar sessão",
   "End unknown": "Fim desconhecido",
@@ -1085,6 +1086,8 @@ export const catalogue: Catalogue = {
   "The e-mail address is the same, but anybody could have typed it.":
     "O endereço de e-mail é o mesmo, mas qualquer pessoa poderia tê-lo digitado.",
   "The e-mail address is the same.": "O endereço de e-mail é o mesmo.",
+  "The emergency call to {0} failed. Use another phone now.":
+    "A chamada de emergência para {0} falhou. Use outro telefone agora.",
   "The file cannot be read: {0}.": "Não é possível ler o arquivo: {0}.",
   "The file has no rows.": "O arquivo não tem linhas.",
   "The flow {0} handed over.": "O fluxo {0} fez o transbordo.",
@@ -1184,10 +1187,13 @@ export const catalogue: Catalogue = {
     "Isto exclui os dados, mensagens, casos, notas e gravações de {0} e não pode ser desfeito.",
   "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
     "Isto exclui o histórico importado de {0}, com suas chamadas: {1}. Os tickets são mantidos.",
+  "This ends your current call.": "Isso encerra sua chamada atual.",
   "This is your test call": "Esta é sua chamada de teste",
   "This link was already used, or has expired.": "Este link já foi usado ou expirou.",
   "This message cannot be shown completely.": "Não é possível exibir esta mensagem por completo.",
   "This message was deleted.": "Esta mensagem foi excluída.",
+  "This phone cannot call now. In an emergency, use another phone.":
+    "Este telefone não pode ligar agora. Em uma emergência, use outro telefone.",
   "This resolves the conversation and blocks its sender, whose later messages are resolved at once. Reopening it unblocks the sender.":
     "Isto resolve a conversa e bloqueia o remetente, cujas próximas mensagens são resolvidas imediatamente. Reabri-la desbloqueia o remetente.",
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":

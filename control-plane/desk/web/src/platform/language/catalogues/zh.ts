@@ -351,6 +351,7 @@ export const catalogue: Catalogue = {
     "尚未设置紧急呼叫。请使用其他电话，并告知管理员。",
   "End all sessions": "结束所有登录会话",
   "End call": "挂断",
+  "End call and dial {0}": "挂断并呼叫 {0}",
   "End consultation": "结束咨询",
   "End the session": "结束会话",
   "End unknown": "结果未知",
@@ -1054,6 +1055,8 @@ export const catalogue: Catalogue = {
   "The e-mail address is the same, but anybody could have typed it.":
     "邮箱地址相同，但任何人都可能填写该地址。",
   "The e-mail address is the same.": "邮箱地址相同。",
+  "The emergency call to {0} failed. Use another phone now.":
+    "拨打紧急电话 {0} 失败。请立即使用其他电话。",
   "The file cannot be read: {0}.": "无法读取文件：{0}。",
   "The file has no rows.": "文件中没有数据行。",
   "The flow {0} handed over.": "流程 {0} 已转人工。",
@@ -1145,10 +1148,13 @@ export const catalogue: Catalogue = {
     "这将删除 {0} 的数据、消息、工单、备注和录音，且无法撤销。",
   "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
     "这将删除 {0} 的已导入历史数据（来电：{1}）。工单会保留。",
+  "This ends your current call.": "这将结束您当前的通话。",
   "This is your test call": "这是你的测试通话",
   "This link was already used, or has expired.": "此链接已使用或已过期。",
   "This message cannot be shown completely.": "此消息无法完整显示。",
   "This message was deleted.": "此消息已删除。",
+  "This phone cannot call now. In an emergency, use another phone.":
+    "此电话目前无法拨出。遇到紧急情况，请使用其他电话。",
   "This resolves the conversation and blocks its sender, whose later messages are resolved at once. Reopening it unblocks the sender.":
     "这将解决该会话并屏蔽其发件人，其后续消息会立即标为已解决。重新打开会话即可解除屏蔽。",
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":
