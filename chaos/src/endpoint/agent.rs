@@ -26,6 +26,7 @@ use super::report::{End, Side};
 use super::rtp_sender::RtpSender;
 use super::secure::Secure;
 use super::session::{LocalSession, NegotiatedSession};
+use super::signaling::RateCounter;
 use super::sound::Sound;
 use super::tls::{LISTENER, Tls};
 use super::tones::TonePhone;
@@ -79,10 +80,8 @@ pub(super) struct Shell {
     rng: Rng,
     keys: KeySource,
     pub(super) next_incoming: u64,
-    /// A second, and the re-INVITEs in it.
-    pub(super) reinvites: (u64, u32),
-    /// The same for new calls.
-    pub(super) invites: (u64, u32),
+    pub(super) reinvites: RateCounter,
+    pub(super) invites: RateCounter,
     shown: Instant,
     stop: bool,
 }
@@ -132,8 +131,8 @@ impl Shell {
             shared,
             rng,
             next_incoming: 1,
-            reinvites: (0, 0),
-            invites: (0, 0),
+            reinvites: RateCounter::default(),
+            invites: RateCounter::default(),
             shown: Self::now(),
             stop: false,
         };

@@ -178,7 +178,7 @@ impl Shell {
         let refusal = match reinvite {
             Reinvite::KeepMediaTarget | Reinvite::KeepSrtpKey | Reinvite::KeepContact => None,
             Reinvite::Follow => {
-                exceeds(self.config.reinvite_rate, &mut self.reinvites, now).then_some(503)
+                self.reinvites.exceeds(self.config.reinvite_rate, now).then_some(503)
             }
             Reinvite::Ignore => Some(0),
             Reinvite::Refuse(status) => Some(status),
@@ -204,7 +204,7 @@ impl Shell {
         request: &Request,
         now: Instant,
     ) -> Result<(), Status> {
-        if self.calls.len() >= CALLS_MAX || exceeds(self.config.call_rate, &mut self.invites, now) {
+        if self.calls.len() >= CALLS_MAX || self.invites.exceeds(self.config.call_rate, now) {
             return Err(Status::SERVICE_UNAVAILABLE);
         }
         let to = request.uri.user_unescaped().ok_or(Status::NOT_FOUND)?;
@@ -450,10 +450,19 @@ fn call_up(call: Option<&mut Call>, dialog: Dialog, until: Option<Instant>) {
     }
 }
 
-/// Counts a request in its second, and returns whether it is beyond the rate.
-fn exceeds(rate: Option<u32>, (began, count): &mut (u64, u32), now: Instant) -> bool {
-    let second = now.as_millis() / 1_000;
-    *count = if *began == second { *count + 1 } else { 1 };
-    *began = second;
-    rate.is_some_and(|rate| *count > rate)
+/// The requests of the current second.
+#[derive(Default)]
+pub(super) struct RateCounter {
+    second: u64,
+    count: u32,
+}
+
+impl RateCounter {
+    /// Counts a request, and returns whether it is beyond the rate.
+    fn exceeds(&mut self, rate: Option<u32>, now: Instant) -> bool {
+        let second = now.as_millis() / 1_000;
+        self.count = if self.second == second { self.count + 1 } else { 1 };
+        self.second = second;
+        rate.is_some_and(|rate| self.count > rate)
+    }
 }
