@@ -161,6 +161,8 @@ pub(super) struct Leg {
     /// Packets sent up to the last sender report.
     pub(super) reported_packets: u64,
     pub(super) has_sent_rtcp: bool,
+    /// A failover test has moved its call away, so it sends no more RTCP.
+    pub(super) is_muted: bool,
     /// The next report is due then.
     pub(super) report: Instant,
     /// When the shared port next checks whether the peer is still sending.
@@ -199,6 +201,7 @@ impl Leg {
             last_packet: None,
             reported_packets: 0,
             has_sent_rtcp: false,
+            is_muted: false,
             report,
             silence_check: None,
         }
@@ -308,7 +311,7 @@ impl Leg {
         })
     }
 
-    /// Checks a packet from the peer. Returns its kind, and the codec of the audio it belongs to.
+    /// Checks the source and payload type of a packet from the peer.
     pub(super) fn admit(
         &mut self,
         id: LegId,
@@ -316,7 +319,7 @@ impl Leg {
         packet: &Packet<'_>,
         events: &mut Events,
         now: Instant,
-    ) -> Result<(Kind, Codec), DropReason> {
+    ) -> Result<Arrival, DropReason> {
         let params = self.params.as_ref().ok_or(DropReason::NotConnected)?;
         let Some((kind, codec)) = self.kind(packet) else {
             // A packet from an unknown source must not change the peer's codec.
@@ -350,7 +353,14 @@ impl Leg {
         if !was_locked && self.latch.is_locked() {
             self.sources.forget_replaced();
         }
-        Ok((kind, codec))
+        let header = &packet.header;
+        let feed = Feed::Rtp(self.connection, header.ssrc);
+        Ok(Arrival {
+            marker: header.marker,
+            has_copies: matches!(kind, Kind::Redundant(_)),
+            is_noisy: params.suppress_noise,
+            ..Arrival::new(feed, kind, header.sequence, header.timestamp, codec)
+        })
     }
 
     /// Counts a packet that was admitted. Returns it as it goes on, and any change in the peer's stream.
@@ -358,17 +368,11 @@ impl Leg {
         &mut self,
         id: LegId,
         Packet { header, payload }: &Packet<'_>,
-        (kind, codec): (Kind, Codec),
+        arrival: Arrival,
         events: &mut Events,
         now: Instant,
     ) -> Result<(Arrival, Option<StreamChange>), DropReason> {
-        let feed = Feed::Rtp(self.connection, header.ssrc);
-        let arrival = Arrival {
-            marker: header.marker,
-            has_copies: matches!(kind, Kind::Redundant(_)),
-            is_noisy: self.params.as_ref().is_some_and(|params| params.suppress_noise),
-            ..Arrival::new(feed, kind, header.sequence, header.timestamp, codec)
-        };
+        let Arrival { kind, codec, .. } = arrival;
         if let Kind::Event(event, _) = kind
             && self.reception.is_other(header.ssrc, header.sequence)
         {

@@ -251,7 +251,7 @@ impl Media {
             }
             MediaCommand::PlayKey { leg, key } => self.play_key(*leg, *key, now),
             MediaCommand::Probe { leg } => self.begin_probe(*leg, now),
-            MediaCommand::MuteProbe { leg } => self.end_probe(*leg),
+            MediaCommand::MuteProbe { leg } => self.mute_probe(*leg),
             MediaCommand::SolicitMedia { leg } => {
                 self.solicit_media(*leg, now);
                 self.check_for_pause(*leg, now);

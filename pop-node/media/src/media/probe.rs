@@ -194,4 +194,11 @@ impl Media {
             self.events.push(MediaEvent::Probed { leg: id, heard: Box::new(probe.result()) });
         }
     }
+
+    pub(super) fn mute_probe(&mut self, id: LegId) {
+        self.end_probe(id);
+        if let Some(leg) = self.legs.get_mut(&id) {
+            leg.is_muted = true;
+        }
+    }
 }

@@ -237,7 +237,7 @@ impl Media {
 
     /// Sends the regular report, or the last one with BYE.
     pub(super) fn send_rtcp(&mut self, id: LegId, bye: bool, now: Instant) {
-        let Some(leg) = self.legs.get_mut(&id) else { return };
+        let Some(leg) = self.legs.get_mut(&id).filter(|leg| !leg.is_muted) else { return };
         let Some((dst, mux)) = leg.rtcp_remote() else { return };
         // A source that the peer has never seen sends no BYE (RFC 3550 §6.3.7).
         if !std::mem::replace(&mut leg.has_sent_rtcp, true) && bye && leg.outgoing.packets == 0 {

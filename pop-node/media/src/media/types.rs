@@ -51,7 +51,7 @@ pub enum MediaCommand {
     PlayKey { leg: LegId, key: Key },
     /// Plays beeps to the peer of a leg that is set but not connected, and measures what comes back.
     Probe { leg: LegId },
-    /// Ends the beeps of `Probe`, and reports what came back so far.
+    /// Ends the beeps of `Probe` and the leg's RTCP, and reports what came back so far.
     MuteProbe { leg: LegId },
     /// The peer should send from now on. It is sent some silence if neither it nor its far side does, and its
     /// pauses are reported by `Sending`.

@@ -61,3 +61,20 @@ fn a_source_that_may_not_send_is_named() {
         ProbeResult { dropped, ..ProbeResult::default() }
     );
 }
+
+#[test]
+fn a_muted_leg_sends_nothing_like_a_pop_that_has_failed() {
+    let mut media = media(1);
+    let leg = open(&mut media, 5, Codec::Pcmu);
+    media.handle_command(&MediaCommand::Probe { leg }, at(0));
+    let is_rtcp = |media: &mut Media, range: std::ops::Range<u64>| {
+        range.step_by(20).for_each(|ms| media.handle_timeout(at(ms)));
+        let sent = std::iter::from_fn(|| media.poll_transmit());
+        sent.map(|sent| matches!(sent, MediaTransmit::Rtcp { .. })).collect::<Vec<_>>()
+    };
+    assert!(is_rtcp(&mut media, 0..8_000).contains(&true));
+    media.handle_command(&MediaCommand::MuteProbe { leg }, at(8_000));
+    assert!(is_rtcp(&mut media, 8_000..20_000).is_empty());
+    media.handle_command(&MediaCommand::CloseLeg { leg }, at(20_000));
+    assert!(media.poll_transmit().is_none());
+}
