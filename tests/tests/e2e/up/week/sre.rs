@@ -62,8 +62,13 @@ pub(super) async fn move_to_postgresql(company: &Company) -> Result<()> {
 
 pub(super) fn test_the_outbound_failover(Company { cloud, .. }: &Company) -> Result<()> {
     let test = format!("meshctl trunks test carrier --failover --to {ECHO_THAT_HANGS_UP}");
-    for missing in ["outbound to iad1, sin1;", "outbound to sin1;", "inbound to iad1, sin1."] {
-        expect(&cloud.on(1, &test)?, &[" proved: audio", &format!("Still to pass: {missing}")])?;
+    for (standby, missing) in [
+        ("iad1", "outbound to fra1, sin1;"),
+        ("fra1", "outbound to sin1;"),
+        ("sin1", "inbound to iad1, sin1."),
+    ] {
+        let printed = cloud.on(1, &format!("{test} --standby {standby}"))?;
+        expect(&printed, &[" proved: audio", &format!("Still to pass: {missing}")])?;
     }
     Ok(())
 }
