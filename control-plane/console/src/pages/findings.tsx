@@ -11,6 +11,9 @@ const PAGE_SIZE = 25;
 const READ_ONLY_COMMAND = /^meshctl \S+ (explain|show|list)\b/;
 
 const toneOf = (finding: Finding) => (finding.severity === "critical" ? "danger" : "warn");
+/** A queue also holds chats, e-mail and voicemail. */
+const affectedBy = ({ code, calls_hurt }: Finding) =>
+  plural(calls_hurt, code.startsWith("queue_") ? "ticket" : "call");
 const titleOf = ({ code, place }: Finding) =>
   place === "mesh" ? words(code) : `${words(code)}: ${place}`;
 
@@ -38,9 +41,7 @@ function FindingSummary({ finding }: { finding: Finding }) {
             {titleOf(finding)}
           </a>
         </h3>
-        {finding.calls_hurt > 0 && (
-          <span class="push small muted">{plural(finding.calls_hurt, "call")}</span>
-        )}
+        {finding.calls_hurt > 0 && <span class="push small muted">{affectedBy(finding)}</span>}
       </div>
       <p>{finding.sentence}</p>
       {command && READ_ONLY_COMMAND.test(command) && <Command text={command} />}
@@ -109,9 +110,7 @@ function FindingDetail({ finding, runbook }: { finding: Finding; runbook?: strin
   };
   const tools = (
     <>
-      {finding.calls_hurt > 0 && (
-        <span class="small muted">{plural(finding.calls_hurt, "call")} affected</span>
-      )}
+      {finding.calls_hurt > 0 && <span class="small muted">{affectedBy(finding)} affected</span>}
       <span class={`badge ${toneOf(finding)}`}>{words(finding.severity)}</span>
     </>
   );

@@ -185,7 +185,9 @@ pub(crate) fn place(finding: &Finding) -> String {
 fn describe(finding: &Finding) -> String {
     let mut text = format!("{}: {}", finding.code, place(finding));
     if finding.calls_hurt > 0 {
-        text += &format!(", calls affected: {}", finding.calls_hurt);
+        // A queue also holds chats, e-mail and voicemail.
+        let unit = if finding.code.starts_with("queue_") { "tickets" } else { "calls" };
+        text += &format!(", {unit} affected: {}", finding.calls_hurt);
     }
     if finding.last_seconds_ago > 0 {
         text += &format!(", last seen {} ago", span(finding.last_seconds_ago));

@@ -16,6 +16,7 @@ fn the_console_names_a_stopped_desk_and_a_queue_without_agents_and_groups_the_ag
         let scene = start_mesh(&["fra1"]).await?;
         let mesh = &scene.mesh;
         let mut desk = init(mesh).await?;
+        desk.edit("centre.toml", |text| text.replace("wrap_s = 60", "wrap_s = 60\ntarget_s = 1"))?;
         desk.connect(mesh, HOTLINE).await?;
         let callers = Callers::start(mesh, "iad1")?;
         callers.dial(CUSTOMER, HOTLINE);
@@ -27,6 +28,7 @@ fn the_console_names_a_stopped_desk_and_a_queue_without_agents_and_groups_the_ag
         shows(&page, r"Nobody can answer queue support.*fra1--apps.*support\s+No agents\s+1\b")
             .await?;
         has_loaded(&page, &format!(r"\{HOTLINE}\s+acme-line\s+support")).await?;
+        shows(&page, r"1 ticket\s+No available agent can take").await?;
         inspect(&page, "centre-stopped").await?;
         let text: String = page.eval("document.body.innerText").await?;
         ensure!(!text.contains(CUSTOMER), "{text}");

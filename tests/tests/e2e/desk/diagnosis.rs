@@ -118,8 +118,9 @@ fn a_public_address_that_the_host_cannot_reach_is_tried_on_loopback() {
             let text = text.replace("url = \"http://127.0.0.1", "url = \"https://192.0.2.1");
             text + &format!("[tls]\ncert = {:?}\nkey = {:?}\n", files.cert, files.key)
         })?;
-        desk.environment.push(format!("SSL_CERT_FILE={}", files.ca.display()));
         serve_https(&mut desk).await?;
+        check(&desk, &["warning  server", "is self-signed", "meshctl up --name"]).await?;
+        desk.environment.push(format!("SSL_CERT_FILE={}", files.ca.display()));
         check(&desk, &["ok       server: https://192.0.2.1:8448 answers on this host"])
             .await
             .map(drop)

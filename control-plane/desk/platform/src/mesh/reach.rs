@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpStream;
 use tokio_rustls::rustls::{self, CertificateError};
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
-use url::Url;
+use url::{Host, Url};
 
 use crate::health::{Advice, Level};
 use crate::http::client::connect_tcp;
@@ -93,6 +93,17 @@ fn explain_tls(error: anyhow::Error, url: &Url) -> anyhow::Error {
             }
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
                 (Level::Failure, "renew the server's certificate")
+            }
+            // `meshctl up` signs the certificate of an IP address itself.
+            CertificateError::UnknownIssuer if !matches!(url.host(), Some(Host::Domain(_))) => {
+                let error = anyhow!(
+                    "{}: its certificate is self-signed or from a private CA, so browsers warn about it, \
+                     and customers cannot load the chat widget",
+                    url.origin().ascii_serialization()
+                );
+                let fix = "that is enough for a trial; before going live, run meshctl up --name with a DNS name, \
+                           or for your own CA, set SSL_CERT_FILE";
+                return Advice::error(Level::Warning, fix, &error);
             }
             // Browsers may trust a CA that this host does not.
             _ => (

@@ -11,6 +11,9 @@ export const catalogue: typeof es = {
   "A built-in outcome that you remove gets its usual action.":
     "Ein integrierter Abschlusscode, den Sie entfernen, erhält seine übliche Aktion.",
   "A call begins in the first.": "Ein Anruf beginnt in der ersten.",
+  "A call has lasted (minutes)": "Ein Anruf dauert seit (Minuten)",
+  "A call is running long": "Ein Anruf dauert lange",
+  "A caller has waited (seconds)": "Ein Anrufer wartet seit (Sekunden)",
   "A case is opened": "Ein Fall wird eröffnet",
   "A case is overdue": "Ein Fall ist überfällig",
   "A case is resolved": "Ein Fall wird gelöst",
@@ -42,6 +45,7 @@ export const catalogue: typeof es = {
     "Ein zweiter Tab ruft Ihr Menü an, und Sie nehmen in diesem an. Ein Carrier ist nicht nötig.",
   "A team is the agents whose skills fit a queue. A confined agent reads only their queues and their own work.":
     "Ein Team besteht aus den Agenten, deren Skills zu einer Warteschlange passen. Ein eingeschränkter Agent liest nur seine Warteschlangen und seine eigene Arbeit.",
+  "A wait is too long": "Eine Wartezeit ist zu lang",
   "Abandoned after (seconds)": "Abgebrochen nach (Sekunden)",
   "Access token": "Zugriffstoken",
   "Account SID": "Konto-SID",
@@ -65,6 +69,8 @@ export const catalogue: typeof es = {
   "Add to this article": "Zu diesem Artikel hinzufügen",
   "Add to your website": "In Ihre Website einbinden",
   "Add your queues": "Warteschlangen hinzufügen",
+  "Adds an empty entry.": "Fügt einen leeren Eintrag hinzu.",
+  "Adds “{0}”.": "Fügt „{0}“ hinzu.",
   Adults: "Erwachsene",
   Advanced: "Erweitert",
   "After a finished request": "Nach einem erledigten Anliegen",
@@ -86,6 +92,8 @@ export const catalogue: typeof es = {
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "Ein Agent gehört zum alphabetisch ersten Team, dessen Skill er hat.",
   "An agent has reported the caller": "Ein Agent hat den Anrufer gemeldet",
+  "An unassigned conversation is overdue by (minutes)":
+    "Eine nicht zugewiesene Konversation ist überfällig seit (Minuten)",
   Announcement: "Hinweisansage",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "Beantworten Sie E-Mails im selben Posteingang. Sie benötigen die IMAP- und SMTP-Daten.",
@@ -100,6 +108,9 @@ export const catalogue: typeof es = {
   "Any JSON API": "Beliebige JSON-API",
   "App secret": "App-Secret",
   Appearance: "Darstellung",
+  Apply: "Anwenden",
+  "Apply to queues…": "Auf Warteschlangen anwenden…",
+  "Apply {0} to queues": "{0} auf Warteschlangen anwenden",
   Article: "Artikel",
   "As proposed, it asks your survey question.":
     "Wie vorgeschlagen stellt es die Frage Ihrer Umfrage.",
@@ -112,10 +123,13 @@ export const catalogue: typeof es = {
   Asked: "Gefragt",
   "Asks for other words": "Bittet um andere Worte",
   "Asks {0}": "Fragt {0}",
+  Assign: "Zuweisen",
   "Assign a number": "Nummer zuweisen",
   "Assign a phone number": "Telefonnummer zuweisen",
+  "Assign {0}": "{0} zuweisen",
   Assignment: "Zuweisung",
   "At any hour within (minutes)": "Zu jeder Uhrzeit innerhalb von (Minuten)",
+  "At risk": "Gefährdet",
   "Attempts for each lead": "Versuche pro Lead",
   "Attempts for each number in 30 days": "Versuche pro Nummer in 30 Tagen",
   "Attempts for each number in a day": "Versuche pro Nummer und Tag",
@@ -136,6 +150,7 @@ export const catalogue: typeof es = {
   "Began before (Unix milliseconds)": "Beginn vor (Unix-Millisekunden)",
   "Begin when": "Auslöser",
   "Begins with": "Beginnt mit",
+  "Below target": "Unter dem Ziel",
   "Besides open, pending and resolved.": "Neben offen, ausstehend und gelöst.",
   Body: "Inhalt",
   Branch: "Verzweigen",
@@ -149,12 +164,17 @@ export const catalogue: typeof es = {
     "Standardmäßig Bilder, Aufnahmen und Dokumente. Eine leere Liste schaltet Uploads aus.",
   "By e-mail (seconds)": "Per E-Mail (Sekunden)",
   "Call again after (minutes)": "Erneut anrufen nach (Minuten)",
+  "Call no. {0} in 24 hours": "{0}. Anruf in 24 Stunden",
   "Call only leads who have consented": "Nur Leads mit Einwilligung anrufen",
   "Call screening": "Anruffilter",
   "Call-backs": "Rückrufe",
+  "Called {0}": "Hat {0} angerufen",
   "Calling hours": "Anrufzeiten",
   "Calls and messages wait in a queue until an agent is free.":
     "Anrufe und Nachrichten warten in einer Warteschlange, bis ein Agent frei ist.",
+  "Calls ring while an agent has a chat": "Anrufe klingeln, während ein Agent einen Chat hat",
+  "Calls ring while an agent has an open e-mail":
+    "Anrufe klingeln, während ein Agent eine offene E-Mail hat",
   Campaign: "Kampagne",
   "Campaigns must offer to stop further calls":
     "Kampagnen müssen anbieten, weitere Anrufe abzubestellen",
@@ -164,13 +184,19 @@ export const catalogue: typeof es = {
   "Change the conversation": "Konversation ändern",
   "Changed by": "Geändert von",
   Changes: "Änderungen",
+  "Changes from “{0}” to “{1}”.": "Ändert sich von „{0}“ zu „{1}“.",
+  "Changes the order.": "Ändert die Reihenfolge.",
   "Channel secret": "Kanal-Secret",
   "Channels and routing": "Kanäle und Routing",
   "Chat model": "Chat-Modell",
   "Chat widget": "Chat-Widget",
+  "Chats are offered during a call": "Chats werden während eines Anrufs angeboten",
+  "Chats include SMS and messengers. A voicemail never keeps calls from ringing.":
+    "Zu Chats zählen auch SMS und Messenger. Eine Sprachnachricht hält nie Anrufe zurück.",
   Checking: "Wird geprüft",
   Choices: "Optionen",
   "Choose a menu": "Menü wählen",
+  "Choose an agent.": "Wählen Sie einen Agenten.",
   "Choose when you answer, and add your holidays.":
     "Legen Sie fest, wann Sie erreichbar sind, und fügen Sie Ihre Feiertage hinzu.",
   "Client ID": "Client-ID",
@@ -199,7 +225,7 @@ export const catalogue: typeof es = {
   "Corrects the calendar after the moon sighting, such as 1448-09 and 2027-02-09.":
     "Korrigiert den Kalender nach der Mondsichtung, etwa 1448-09 und 2027-02-09.",
   "Count as an answering machine": "Als Anrufbeantworter zählen",
-  "Create them in Settings, Skills.": "Erstellen Sie sie unter Einstellungen, Skills.",
+  "Customers wait while no agent fits (seconds)": "Kunden warten ohne passenden Agenten (Sekunden)",
   "Damaged goods": "Beschädigte Ware",
   "Data and actions": "Daten und Aktionen",
   "Data region": "Datenregion",
@@ -208,6 +234,7 @@ export const catalogue: typeof es = {
   Default: "Standard",
   "Delete after (days)": "Löschen nach (Tage)",
   "Delete step": "Schritt löschen",
+  "Delete the step {0}?": "Schritt {0} löschen?",
   Deleted: "Gelöscht",
   Differences: "Unterschiede",
   Dismiss: "Ignorieren",
@@ -215,6 +242,8 @@ export const catalogue: typeof es = {
   "Does not say “{0}”": "Sagt nicht „{0}“",
   During: "Während",
   "E-mail address": "E-Mail-Adresse",
+  "E-mail is assigned during a call": "E-Mails werden während eines Anrufs zugewiesen",
+  "E-mail to users": "E-Mails an Benutzer",
   "Each gets a link to log in, a role and skills.":
     "Jeder erhält einen Anmeldelink, eine Rolle und Skills.",
   "Each row has a question, and the article that should answer it. Leave that empty if the question is off-topic. The file replaces the earlier one.":
@@ -222,7 +251,6 @@ export const catalogue: typeof es = {
   "Each run asks these questions, and shows how many of them get the right article.":
     "Jeder Durchlauf stellt diese Fragen und zeigt, wie viele davon den richtigen Artikel erhalten.",
   "Edit as TOML": "Als TOML bearbeiten",
-  "Edit as a form": "Als Formular bearbeiten",
   "Edit the tests": "Tests bearbeiten",
   "Empty flow": "Leerer Flow",
   "Empty or 0 is no limit.": "Leer oder 0 bedeutet kein Limit.",
@@ -236,6 +264,7 @@ export const catalogue: typeof es = {
     "Leer: Ihre Nummer, die der des Leads am nächsten ist.",
   End: "Ende",
   "End idle sessions after (minutes)": "Inaktive Sitzungen beenden nach (Minuten)",
+  "Ended at {0}.": "Beendet um {0}.",
   Enforce: "Durchsetzen",
   "Enter a whole number, 0 or more.": "Geben Sie eine ganze Zahl ab 0 ein.",
   "Enter at the provider": "Beim Anbieter eintragen",
@@ -344,7 +373,9 @@ export const catalogue: typeof es = {
   "It runs the action": "Er führt die Aktion aus",
   "It starts the flow": "Er startet den Flow",
   "It still needs legal review": "Muss noch rechtlich geprüft werden",
+  "It will be removed.": "Wird entfernt.",
   "It will be stored as {0}.": "Wird als {0} gespeichert.",
+  "It will lead to {0}.": "Führt dann zu {0}.",
   "It writes from your articles, and can be wrong":
     "Er formuliert anhand Ihrer Artikel und kann sich irren",
   "Its lists' names begin with": "Namen der Listen beginnen mit",
@@ -357,6 +388,7 @@ export const catalogue: typeof es = {
   "Keep as a draft": "Als Entwurf behalten",
   "Kept in git": "In git verwaltet",
   Key: "Taste",
+  "Key {0}": "Taste {0}",
   Keys: "Tasten",
   Keywords: "Schlüsselwörter",
   "Kind of answer": "Art der Antwort",
@@ -369,6 +401,8 @@ export const catalogue: typeof es = {
   Leave: "Urlaub",
   Left: "Links",
   Limits: "Limits",
+  "Listen to the call": "Anruf mithören",
+  "Long call": "Langer Anruf",
   "Longest silence (seconds)": "Längste Stille (Sekunden)",
   "Longest wait (seconds)": "Längste Wartezeit (Sekunden)",
   "Look up the caller at": "Anrufer abfragen unter",
@@ -380,6 +414,7 @@ export const catalogue: typeof es = {
   Mailbox: "Postfach",
   "Mailbox for invitations and password resets":
     "Postfach für Einladungen und das Zurücksetzen von Passwörtern",
+  "Mailbox for notifications and reports": "Postfach für Benachrichtigungen und Berichte",
   "Mailbox for unseen replies": "Postfach für ungesehene Antworten",
   "Make a backup": "Sicherung erstellen",
   "Make a test call": "Testanruf durchführen",
@@ -395,6 +430,7 @@ export const catalogue: typeof es = {
   "Message for abandoned and agentless calls":
     "Nachricht für abgebrochene Anrufe und Anrufe ohne Agenten",
   "Message to the customer (optional)": "Nachricht an den Kunden (optional)",
+  Messengers: "Messenger",
   "Meta has approved the tag HUMAN_AGENT": "Meta hat das Tag HUMAN_AGENT genehmigt",
   Method: "Methode",
   "Microsoft 365 and Gmail need it in place of a password.":
@@ -418,6 +454,7 @@ export const catalogue: typeof es = {
   "Most records that a user may see in an hour":
     "Max. einsehbare Datensätze pro Benutzer und Stunde",
   "Most uploads a day (MiB)": "Max. Uploads pro Tag (MiB)",
+  "Most urgent first": "Dringendste zuerst",
   "Move {0} up": "{0} nach oben verschieben",
   "Names of the digits, from zero": "Namen der Ziffern, ab null",
   "National do-not-call registry": "Nationales Sperrregister",
@@ -431,9 +468,12 @@ export const catalogue: typeof es = {
   "New menu in two languages": "Neues Menü in zwei Sprachen",
   "New opening hours": "Neue Öffnungszeiten",
   "New queue": "Neue Warteschlange",
+  "New skill": "Neuer Skill",
   "New step": "Neuer Schritt",
   No: "Nein",
+  "No agent for {0}": "Kein Agent für {0}",
   "No agent has its skills.": "Kein Agent hat die nötigen Skills.",
+  "No available agent can take them.": "Kein verfügbarer Agent kann sie übernehmen.",
   "No customer sees this, and no connector is called.":
     "Kein Kunde sieht dies, und kein Konnektor wird aufgerufen.",
   "No draft has been published yet": "Noch kein Entwurf veröffentlicht",
@@ -445,6 +485,8 @@ export const catalogue: typeof es = {
     "Niemand kann annehmen. Geben Sie einem Agenten die Skills oder verlangen Sie weniger.",
   "Not used": "Nicht verwendet",
   "Nothing has been changed yet": "Bisher wurde nichts geändert",
+  "Nothing uses these hours yet, so they have no effect.":
+    "Diese Öffnungszeiten werden noch nirgends verwendet und haben daher keine Wirkung.",
   "Nothing was recorded. Check the microphone.":
     "Es wurde nichts aufgenommen. Prüfen Sie das Mikrofon.",
   "Numbers of emergency services": "Nummern von Notdiensten",
@@ -460,6 +502,7 @@ export const catalogue: typeof es = {
   "On calls (seconds)": "Bei Anrufen (Sekunden)",
   "On in {0} channels": "Aktiv in {0} {0, plural, one {Kanal} other {Kanälen}}",
   "On in: {0}": "Aktiv in: {0}",
+  "On target": "Im Ziel",
   "One row for each item of": "Eine Zeile pro Element von",
   "Only an administrator can see and publish this.":
     "Nur ein Administrator kann dies sehen und veröffentlichen.",
@@ -474,10 +517,12 @@ export const catalogue: typeof es = {
   "Only while the queue is open": "Nur solange die Warteschlange geöffnet ist",
   "Open a new case": "Neuen Fall eröffnen",
   "Open now": "Jetzt geöffnet",
+  "Open the report": "Bericht öffnen",
   "Order tracking": "Bestellverfolgung",
   "Otherwise a caller who chose German needs an agent with the skill lang.de.":
     "Andernfalls benötigt ein Anrufer, der Deutsch gewählt hat, einen Agenten mit dem Skill lang.de.",
   Outcomes: "Abschlusscodes",
+  "Outcomes of conversations": "Abschlusscodes für Konversationen",
   "Outgoing server (SMTP)": "Ausgangsserver (SMTP)",
   "Outside of desk": "Außerhalb von desk",
   "Overdue case": "Überfälliger Fall",
@@ -487,6 +532,7 @@ export const catalogue: typeof es = {
   "Pause before the next attempt (minutes)": "Pause vor dem nächsten Versuch (Minuten)",
   "Pause this rule": "Diese Regel pausieren",
   Paused: "Pausiert",
+  "Pending or snoozed: {0}": "Ausstehend oder zurückgestellt: {0}",
   "Phone menu": "Sprachmenü",
   "Phone number ID": "Telefonnummer-ID",
   "Phone numbers": "Telefonnummern",
@@ -520,11 +566,14 @@ export const catalogue: typeof es = {
   "Record the calls": "Anrufe aufzeichnen",
   "Record your voice": "Ihre Stimme aufnehmen",
   "Recording. Speak now.": "Aufnahme läuft. Sprechen Sie jetzt.",
+  Redo: "Wiederholen",
   "Refresh token": "Refresh-Token",
   Refund: "Erstattung",
   "Regression tests": "Regressionstests",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "Entfernen Sie personenbezogene Daten. Das Löschen der Kundendaten erfasst diese Kopie nicht.",
+  "Removes an empty entry.": "Entfernt einen leeren Eintrag.",
+  "Removes “{0}”.": "Entfernt „{0}“.",
   "Renew within (days)": "Erneuern innerhalb von (Tage)",
   Repair: "Reparatur",
   Replies: "Antworten",
@@ -561,6 +610,7 @@ export const catalogue: typeof es = {
   "Route by subject": "Nach Betreff verteilen",
   Routing: "Routing",
   Rows: "Zeilen",
+  Rule: "Regel",
   Rules: "Regeln",
   "Rules for campaigns": "Regeln für Kampagnen",
   "Rules run in the order of their names, and start no other rules.":
@@ -584,6 +634,7 @@ export const catalogue: typeof es = {
   "Secret for members' tokens (optional)": "Secret für Mitglieder-Tokens (optional)",
   "Select a step to change it, or to add one after it.":
     "Wählen Sie einen Schritt, um ihn zu ändern oder danach einen hinzuzufügen.",
+  "Send an e-mail about unread notifications": "E-Mail zu ungelesenen Benachrichtigungen senden",
   "Send the request to": "Anfrage senden an",
   "Send without logging in": "Ohne Anmeldung senden",
   "Sender's number": "Absendernummer",
@@ -591,10 +642,13 @@ export const catalogue: typeof es = {
   "Server that verifies senders": "Server, der Absender verifiziert",
   "Service account": "Dienstkonto",
   "Service level (%)": "Servicelevel (%)",
+  "Service level today, since {0}": "Servicelevel heute, seit {0}",
   "Set the language": "Sprache festlegen",
   "Set up emergency calls": "Notrufe einrichten",
   "Set variables": "Variablen setzen",
   "Set your opening hours": "Öffnungszeiten festlegen",
+  "Sets it to “{0}”.": "Setzt den Wert auf „{0}“.",
+  "Show as TOML": "Als TOML anzeigen",
   "Show it in the navigation": "In der Navigation anzeigen",
   "Show the answers": "Antworten anzeigen",
   "Show the exact values. The customer answers yes or no.":
@@ -605,6 +659,7 @@ export const catalogue: typeof es = {
   "Signing secret": "Signatur-Secret",
   Silence: "Stille",
   "Simulated. A test reaches no connector.": "Simuliert. Ein Test erreicht keinen Konnektor.",
+  "Since {0}": "Seit {0}",
   Skipped: "Übersprungen",
   "Somebody else has changed this meanwhile.": "Jemand anderes hat dies inzwischen geändert.",
   "Somebody else has deleted this meanwhile.": "Jemand anderes hat dies inzwischen gelöscht.",
@@ -618,12 +673,15 @@ export const catalogue: typeof es = {
   "Start a calling campaign": "Anrufkampagne starten",
   "Start again": "Neu beginnen",
   "Start this flow": "Diesen Flow starten",
+  "Starting at {0}: {1}": "Beginn um {0}: {1}",
   "Starting the tests…": "Tests werden gestartet…",
   "Starts {0}": "Startet {0}",
   Steps: "Schritte",
   Subscription: "Abonnement",
   "Survey or voice app": "Umfrage oder Sprach-App",
   "Talking over the customer": "Dem Kunden ins Wort fallen",
+  "Target: {0} in {1}": "Ziel: {0} in {1}",
+  "Targets and alerts": "Ziele und Warnungen",
   Teams: "Teams",
   Templates: "Vorlagen",
   "Test and publish it": "Testen und veröffentlichen",
@@ -660,10 +718,18 @@ export const catalogue: typeof es = {
   "The first entry that matches a day applies.":
     "Es gilt der erste Eintrag, der auf einen Tag zutrifft.",
   "The first whose condition holds is taken.": "Es gilt der erste, dessen Bedingung zutrifft.",
+  "The last hour is below target, with at least (customers)":
+    "Die letzte Stunde liegt unter dem Ziel, ab (Kunden)",
   "The last run has failed: {0}": "Der letzte Durchlauf ist fehlgeschlagen: {0}",
   "The preview appears when the hours are complete.":
     "Die Vorschau erscheint, sobald die Zeiten vollständig sind.",
+  "The prompt of {0} may still offer it: “{1}”":
+    "Die Ansage von {0} bietet ihn vielleicht noch an: „{1}“",
   "The sender is one of": "Der Absender ist einer von",
+  "The service level through the day, with the target as a dashed line":
+    "Das Servicelevel im Tagesverlauf, mit dem Ziel als gestrichelter Linie",
+  "The share of customers to answer in time. An empty field stands for {0}, the goal in Workforce.":
+    "Der Anteil der Kunden, die rechtzeitig eine Antwort erhalten sollen. Ein leeres Feld steht für {0}, das Ziel der Personalplanung.",
   "The sound file cannot be loaded.": "Die Audiodatei kann nicht geladen werden.",
   "The subject has one of": "Der Betreff enthält eines von",
   "The subject or the message has one of": "Betreff oder Nachricht enthält eines von",
@@ -674,11 +740,14 @@ export const catalogue: typeof es = {
     "Die Tests laufen, bevor Entwürfe veröffentlicht werden.",
   "The text is spoken only if the audio file cannot be played.":
     "Der Text wird nur gesprochen, wenn die Audiodatei nicht abgespielt werden kann.",
+  "The time is a queue's answer target for calls, and otherwise a channel's reply target. An administrator sets them.":
+    "Als Zeit gilt bei Anrufen die Zielzeit der Warteschlange, sonst die des Kanals. Ein Administrator legt sie fest.",
   "The words must match as a whole, so also add forms such as the plural.":
     "Die Wörter müssen als Ganzes übereinstimmen. Fügen Sie daher auch Formen wie den Plural hinzu.",
   "Their Reply-To names the customer.": "Ihr Reply-To nennt den Kunden.",
   Then: "Dann",
   "Then go to": "Dann weiter zu",
+  "There are no alerts": "Keine Warnungen",
   "There are no drafts": "Keine Entwürfe vorhanden",
   "There are no numbers yet": "Noch keine Nummern vorhanden",
   "There are no phone menus": "Keine Sprachmenüs vorhanden",
@@ -688,8 +757,14 @@ export const catalogue: typeof es = {
   "There are no tests": "Keine Tests vorhanden",
   "There is no difference.": "Es gibt keinen Unterschied.",
   "These changes become drafts again: {0}": "Diese Änderungen werden wieder zu Entwürfen: {0}",
+  "These hours are an example. Visitors see those of the queue.":
+    "Diese Zeiten sind ein Beispiel. Besucher sehen die der Warteschlange.",
   "These numbers or prefixes are never screened.":
     "Diese Nummern oder Präfixe werden nie gefiltert.",
+  "These queues are always open, for calls and for chats. Choose those that should follow the hours.":
+    "Diese Warteschlangen sind immer geöffnet, für Anrufe und für Chats. Wählen Sie die aus, für die die Öffnungszeiten gelten sollen.",
+  "These queues do not use these hours, and stay open as usual: {0}":
+    "Diese Warteschlangen verwenden diese Öffnungszeiten nicht und bleiben wie gewohnt geöffnet: {0}",
   "They are not saved yet. A draft stays in this browser, without its secrets.":
     "Sie sind noch nicht gespeichert. Ein Entwurf bleibt ohne seine Secrets in diesem Browser.",
   "They multiply the forecast.": "Die Prognose wird mit ihnen multipliziert.",
@@ -702,6 +777,8 @@ export const catalogue: typeof es = {
   "This is kept in git, in the set {0}. Your operator can change it there, or release it.":
     "Dies wird in git verwaltet, im Set {0}. Ihr Betreiber kann es dort ändern oder freigeben.",
   "This is required.": "Dies ist ein Pflichtfeld.",
+  "This was deleted. Save it to restore it.":
+    "Dies wurde gelöscht. Speichern Sie es, um es wiederherzustellen.",
   Threshold: "Schwellenwert",
   "Thresholds of the search by meaning": "Schwellenwerte der Suche nach Bedeutung",
   "Thresholds of the search by words": "Schwellenwerte der Suche nach Wörtern",
@@ -711,6 +788,8 @@ export const catalogue: typeof es = {
     "Um früher wieder zu öffnen, entfernen Sie diesen Eintrag aus den Feiertagen.",
   "Token URL": "Token-URL",
   "Token of the bot": "Token des Bots",
+  "Too many are waiting": "Zu viele warten",
+  "Too many wait in a queue (customers)": "Zu viele warten in einer Warteschlange (Kunden)",
   Totals: "Summen",
   "Transcribe what callers say while they wait": "Transkribieren, was Anrufer beim Warten sagen",
   Transcripts: "Transkripte",
@@ -733,6 +812,7 @@ export const catalogue: typeof es = {
   "Use the default": "Standard verwenden",
   "Use their version": "Andere Version verwenden",
   Used: "Verwendet",
+  "Used by": "Verwendet von",
   "User name": "Benutzername",
   "User name and password": "Benutzername und Passwort",
   "User that a service account acts for": "Benutzer, für den ein Dienstkonto handelt",
@@ -741,11 +821,16 @@ export const catalogue: typeof es = {
   Versions: "Versionen",
   Video: "Video",
   "View all": "Alle anzeigen",
+  "View all {0}": "Alle {0} anzeigen",
+  "View fewer": "Weniger anzeigen",
+  "View who is waiting": "Wartende anzeigen",
   Visitors: "Besucher",
   "Visitors who leave get no reply. Add a mailbox, and choose it under Visitors.":
     "Besucher, die die Seite verlassen, erhalten keine Antwort. Fügen Sie ein Postfach hinzu und wählen Sie es unter „Besucher“ aus.",
   Vocabulary: "Vokabular",
   "Wait for the last agent (seconds)": "Auf letzten Agenten warten (Sekunden)",
+  "Waiting in {0}: {1}.": "Wartend in {0}: {1}.",
+  "Web chat": "Webchat",
   Website: "Website",
   Websites: "Websites",
   "Weekly hours": "Wöchentliche Zeiten",
@@ -767,6 +852,8 @@ export const catalogue: typeof es = {
   "When the customer cancels": "Wenn der Kunde abbricht",
   "Where rejected callers can complain": "Wo sich abgewiesene Anrufer beschweren können",
   "Where the other side keeps data, such as eu.": "Wo die Gegenseite Daten speichert, etwa eu.",
+  "While closed": "Geschlossen",
+  "While open": "Geöffnet",
   "While the caller waits": "Während der Anrufer wartet",
   "While waiting": "Während des Wartens",
   "While waiting, repeat": "Beim Warten wiederholen",
@@ -779,6 +866,10 @@ export const catalogue: typeof es = {
   "With it, the templates are read from WhatsApp.":
     "Damit werden die Vorlagen von WhatsApp gelesen.",
   "Within (seconds)": "Innerhalb von (Sekunden)",
+  "Without a choice, it is the one for invitations, or else the first by name.":
+    "Ohne Auswahl gilt das Postfach für Einladungen, sonst das erste nach Namen.",
+  "Without any, conversations have the outcomes of calls.":
+    "Ohne Einträge gelten die Abschlusscodes der Anrufe.",
   Word: "Wort",
   Words: "Wörter",
   "Words for a change": "Wörter für eine Änderung",
@@ -806,6 +897,8 @@ export const catalogue: typeof es = {
   "You are always open": "Sie haben immer geöffnet",
   "You begin with one. Add another for each team, such as sales or billing.":
     "Sie beginnen mit einer. Fügen Sie für jedes Team eine weitere hinzu, etwa für Vertrieb oder Abrechnung.",
+  "Your company's name. It heads the widget and the help centre.":
+    "Der Name Ihres Unternehmens. Er steht über dem Widget und dem Hilfecenter.",
   "Your input is still here. Saving it would make these changes to their version:":
     "Ihre Eingaben sind noch da. Das Speichern würde die andere Version so ändern:",
   "Your numbers that nobody has a reason to call.":
@@ -829,14 +922,20 @@ export const catalogue: typeof es = {
   "Zoom out": "Verkleinern",
   "{0} (does not exist)": "{0} (existiert nicht)",
   "{0} did not say": "{0} ohne Angabe",
+  "{0} has talked for {1}.": "{0} spricht seit {1}",
+  "{0} in {1} since {2}.": "{0} in {1} seit {2}.",
+  "{0} in {1}: the longest wait is {2}.": "{0} in {1}: Die längste Wartezeit ist {2}",
   "{0} left without an answer": "{0} ohne Antwort gegangen",
+  "{0} longest": "max. {0}",
   "{0} of {1} done": "{0} von {1} erledigt",
   "{0} of {1} have run": "{0} von {1} ausgeführt",
+  "{0} of {1} on the roster are logged in": "{0} von {1} im Dienstplan angemeldet",
   "{0} of {1} passed at {2}": "{0} von {1} bestanden ({2})",
   "{0} the week before": "{0} in der Vorwoche",
   "{0}, from": "{0}, von",
   "{0}, now leads to {1}": "{0}, führt jetzt zu {1}",
   "{0}, until": "{0}, bis",
+  "{0}: below target": "{0}: unter dem Ziel",
   "“{0}” is the name of a queue. Check that it suits this language.":
     "„{0}“ ist der Name einer Warteschlange. Prüfen Sie, ob er zu dieser Sprache passt.",
 };

@@ -9,6 +9,9 @@ export const catalogue = {
   "A built-in outcome that you remove gets its usual action.":
     "Una tipificación incluida que usted quite recupera su acción habitual.",
   "A call begins in the first.": "La llamada empieza en el primero.",
+  "A call has lasted (minutes)": "Una llamada ha durado (minutos)",
+  "A call is running long": "Una llamada se alarga",
+  "A caller has waited (seconds)": "Quien llama ha esperado (segundos)",
   "A case is opened": "Se abre un caso",
   "A case is overdue": "Vence un caso",
   "A case is resolved": "Se resuelve un caso",
@@ -40,6 +43,7 @@ export const catalogue = {
     "Una segunda pestaña llama a su menú y usted contesta en esta. No necesita operador.",
   "A team is the agents whose skills fit a queue. A confined agent reads only their queues and their own work.":
     "Un equipo lo forman los agentes cuyas habilidades encajan con una cola. Un agente restringido solo ve sus colas y su propio trabajo.",
+  "A wait is too long": "Una espera es demasiado larga",
   "Abandoned after (seconds)": "Abandonada tras (segundos)",
   "Access token": "Token de acceso",
   "Account SID": "SID de la cuenta",
@@ -63,6 +67,8 @@ export const catalogue = {
   "Add to this article": "Añadir a este artículo",
   "Add to your website": "Para añadir a su sitio web",
   "Add your queues": "Añada sus colas",
+  "Adds an empty entry.": "Añade una entrada vacía.",
+  "Adds “{0}”.": "Añade «{0}».",
   Adults: "Adultos",
   Advanced: "Avanzado",
   "After a finished request": "Tras una solicitud terminada",
@@ -84,6 +90,8 @@ export const catalogue = {
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "Un agente pertenece al primer equipo, por nombre, cuya habilidad tiene.",
   "An agent has reported the caller": "Un agente ha denunciado a quien llama",
+  "An unassigned conversation is overdue by (minutes)":
+    "Una conversación sin asignar venció hace (minutos)",
   Announcement: "Aviso",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "Responda al correo en la misma bandeja. Necesita sus datos de IMAP y SMTP.",
@@ -98,6 +106,9 @@ export const catalogue = {
   "Any JSON API": "Cualquier API JSON",
   "App secret": "Secreto de la aplicación",
   Appearance: "Aspecto",
+  Apply: "Aplicar",
+  "Apply to queues…": "Aplicar a las colas…",
+  "Apply {0} to queues": "Aplicar {0} a las colas",
   Article: "Artículo",
   "As proposed, it asks your survey question.":
     "Con el valor propuesto, hace su pregunta de encuesta.",
@@ -110,10 +121,13 @@ export const catalogue = {
   Asked: "Veces",
   "Asks for other words": "Pide otras palabras",
   "Asks {0}": "Pregunta {0}",
+  Assign: "Asignar",
   "Assign a number": "Asignar un número",
   "Assign a phone number": "Asigne un número de teléfono",
+  "Assign {0}": "Asignar a {0}",
   Assignment: "Asignación",
   "At any hour within (minutes)": "A cualquier hora durante (minutos)",
+  "At risk": "En riesgo",
   "Attempts for each lead": "Intentos por contacto",
   "Attempts for each number in 30 days": "Intentos por número en 30 días",
   "Attempts for each number in a day": "Intentos por número al día",
@@ -134,6 +148,7 @@ export const catalogue = {
   "Began before (Unix milliseconds)": "Empezó antes de (milisegundos Unix)",
   "Begin when": "Iniciar cuando",
   "Begins with": "Empieza con",
+  "Below target": "Bajo el objetivo",
   "Besides open, pending and resolved.": "Además de abierto, pendiente y resuelto.",
   Body: "Cuerpo",
   Branch: "Bifurcar",
@@ -147,12 +162,17 @@ export const catalogue = {
     "Por defecto, imágenes, grabaciones y documentos. Una lista vacía desactiva las subidas.",
   "By e-mail (seconds)": "Por correo (segundos)",
   "Call again after (minutes)": "Volver a llamar tras (minutos)",
+  "Call no. {0} in 24 hours": "Llamada n.º {0} en 24 horas",
   "Call only leads who have consented": "Llamar solo a quienes han dado su consentimiento",
   "Call screening": "Filtro de llamadas",
   "Call-backs": "Devoluciones de llamada",
+  "Called {0}": "Llamó al {0}",
   "Calling hours": "Horario de llamadas",
   "Calls and messages wait in a queue until an agent is free.":
     "Las llamadas y los mensajes esperan en una cola hasta que haya un agente libre.",
+  "Calls ring while an agent has a chat": "Las llamadas suenan mientras un agente tiene un chat",
+  "Calls ring while an agent has an open e-mail":
+    "Las llamadas suenan mientras un agente tiene un correo abierto",
   Campaign: "Campaña",
   "Campaigns must offer to stop further calls":
     "Las campañas deben ofrecer no recibir más llamadas",
@@ -162,13 +182,19 @@ export const catalogue = {
   "Change the conversation": "Modificar la conversación",
   "Changed by": "Cambiado por",
   Changes: "Cambios",
+  "Changes from “{0}” to “{1}”.": "Cambia de «{0}» a «{1}».",
+  "Changes the order.": "Cambia el orden.",
   "Channel secret": "Secreto del canal",
   "Channels and routing": "Canales y enrutamiento",
   "Chat model": "Modelo de chat",
   "Chat widget": "Widget de chat",
+  "Chats are offered during a call": "Se ofrecen chats durante una llamada",
+  "Chats include SMS and messengers. A voicemail never keeps calls from ringing.":
+    "Los chats incluyen SMS y mensajería. Un mensaje de voz nunca impide que suenen llamadas.",
   Checking: "Comprobando",
   Choices: "Opciones",
   "Choose a menu": "Elija un menú",
+  "Choose an agent.": "Elija un agente.",
   "Choose when you answer, and add your holidays.": "Elija cuándo atiende y añada sus festivos.",
   "Client ID": "ID de cliente",
   "Client credentials": "Credenciales de cliente",
@@ -196,7 +222,8 @@ export const catalogue = {
   "Corrects the calendar after the moon sighting, such as 1448-09 and 2027-02-09.":
     "Corrige el calendario tras avistar la luna, por ejemplo 1448-09 y 2027-02-09.",
   "Count as an answering machine": "Contar como contestador",
-  "Create them in Settings, Skills.": "Créelas en Ajustes, Habilidades.",
+  "Customers wait while no agent fits (seconds)":
+    "Hay clientes en espera sin agente apto (segundos)",
   "Damaged goods": "Mercancía dañada",
   "Data and actions": "Datos y acciones",
   "Data region": "Región de los datos",
@@ -205,6 +232,7 @@ export const catalogue = {
   Default: "Predeterminado",
   "Delete after (days)": "Eliminar tras (días)",
   "Delete step": "Eliminar el paso",
+  "Delete the step {0}?": "¿Eliminar el paso {0}?",
   Deleted: "Eliminado",
   Differences: "Diferencias",
   Dismiss: "Descartar",
@@ -212,6 +240,8 @@ export const catalogue = {
   "Does not say “{0}”": "No dice «{0}»",
   During: "Durante",
   "E-mail address": "Dirección de correo",
+  "E-mail is assigned during a call": "Se asigna correo durante una llamada",
+  "E-mail to users": "Correo a los usuarios",
   "Each gets a link to log in, a role and skills.":
     "Cada uno recibe un enlace de acceso, un rol y habilidades.",
   "Each row has a question, and the article that should answer it. Leave that empty if the question is off-topic. The file replaces the earlier one.":
@@ -219,7 +249,6 @@ export const catalogue = {
   "Each run asks these questions, and shows how many of them get the right article.":
     "Cada ejecución hace estas preguntas y muestra cuántas reciben el artículo correcto.",
   "Edit as TOML": "Editar como TOML",
-  "Edit as a form": "Editar como formulario",
   "Edit the tests": "Editar las pruebas",
   "Empty flow": "Flujo vacío",
   "Empty or 0 is no limit.": "Vacío o 0 es sin límite.",
@@ -233,6 +262,7 @@ export const catalogue = {
     "Vacío: su número más cercano al del contacto.",
   End: "Terminar",
   "End idle sessions after (minutes)": "Cerrar sesiones inactivas tras (minutos)",
+  "Ended at {0}.": "Terminó a las {0}.",
   Enforce: "Aplicar",
   "Enter a whole number, 0 or more.": "Escriba un número entero, 0 o mayor.",
   "Enter at the provider": "Para introducir en el proveedor",
@@ -341,7 +371,9 @@ export const catalogue = {
   "It runs the action": "Ejecuta la acción",
   "It starts the flow": "Inicia el flujo",
   "It still needs legal review": "Aún necesita revisión legal",
+  "It will be removed.": "Se quitará.",
   "It will be stored as {0}.": "Se guardará como {0}.",
+  "It will lead to {0}.": "Llevará a {0}.",
   "It writes from your articles, and can be wrong":
     "Redacta a partir de sus artículos y puede equivocarse",
   "Its lists' names begin with": "Los nombres de sus listas empiezan por",
@@ -354,6 +386,7 @@ export const catalogue = {
   "Keep as a draft": "Conservar como borrador",
   "Kept in git": "Mantenido en git",
   Key: "Tecla",
+  "Key {0}": "Tecla {0}",
   Keys: "Teclas",
   Keywords: "Palabras clave",
   "Kind of answer": "Tipo de respuesta",
@@ -366,6 +399,8 @@ export const catalogue = {
   Leave: "Ausencias",
   Left: "Izquierda",
   Limits: "Límites",
+  "Listen to the call": "Escuchar la llamada",
+  "Long call": "Llamada larga",
   "Longest silence (seconds)": "Silencio más largo (segundos)",
   "Longest wait (seconds)": "Espera máxima (segundos)",
   "Look up the caller at": "Consultar a quien llama en",
@@ -376,6 +411,7 @@ export const catalogue = {
   "Mail servers": "Servidores de correo",
   Mailbox: "Buzón de correo",
   "Mailbox for invitations and password resets": "Buzón para invitaciones y cambios de contraseña",
+  "Mailbox for notifications and reports": "Buzón para notificaciones e informes",
   "Mailbox for unseen replies": "Buzón para respuestas no vistas",
   "Make a backup": "Haga una copia de seguridad",
   "Make a test call": "Haga una llamada de prueba",
@@ -390,6 +426,7 @@ export const catalogue = {
   Message: "Mensaje",
   "Message for abandoned and agentless calls": "Mensaje para llamadas abandonadas y sin agente",
   "Message to the customer (optional)": "Mensaje para el cliente (opcional)",
+  Messengers: "Mensajería",
   "Meta has approved the tag HUMAN_AGENT": "Meta ha aprobado la etiqueta HUMAN_AGENT",
   Method: "Método",
   "Microsoft 365 and Gmail need it in place of a password.":
@@ -414,6 +451,7 @@ export const catalogue = {
   "Most records that a user may see in an hour":
     "Máximo de registros que un usuario puede ver por hora",
   "Most uploads a day (MiB)": "Máximo de subidas al día (MiB)",
+  "Most urgent first": "Los más urgentes primero",
   "Move {0} up": "Subir {0}",
   "Names of the digits, from zero": "Nombres de las cifras, desde el cero",
   "National do-not-call registry": "Registro nacional de no llamar",
@@ -427,9 +465,12 @@ export const catalogue = {
   "New menu in two languages": "Menú nuevo en dos idiomas",
   "New opening hours": "Horario nuevo",
   "New queue": "Cola nueva",
+  "New skill": "Nueva habilidad",
   "New step": "Paso nuevo",
   No: "No",
+  "No agent for {0}": "Sin agente para {0}",
   "No agent has its skills.": "Ningún agente tiene las habilidades de esta cola.",
+  "No available agent can take them.": "Ningún agente disponible puede atenderlos.",
   "No customer sees this, and no connector is called.":
     "Ningún cliente ve esto y no se llama a ningún conector.",
   "No draft has been published yet": "Aún no se ha publicado ningún borrador",
@@ -439,8 +480,10 @@ export const catalogue = {
   "No, change the current one": "No, cambiar el actual",
   "Nobody can answer. Give an agent the skills, or ask for fewer.":
     "Nadie puede atender. Dé las habilidades a un agente o exija menos.",
-  "Not used": "No se usa",
+  "Not used": "Sin usar",
   "Nothing has been changed yet": "Aún no se ha cambiado nada",
+  "Nothing uses these hours yet, so they have no effect.":
+    "Nada usa aún este horario, así que no tiene efecto.",
   "Nothing was recorded. Check the microphone.": "No se grabó nada. Compruebe el micrófono.",
   "Numbers of emergency services": "Números de los servicios de emergencia",
   "Numbers to ring": "Números a los que llamar",
@@ -455,6 +498,7 @@ export const catalogue = {
   "On calls (seconds)": "En llamadas (segundos)",
   "On in {0} channels": "Activo en {0} canales",
   "On in: {0}": "Activo en: {0}",
+  "On target": "En objetivo",
   "One row for each item of": "Una fila por cada elemento de",
   "Only an administrator can see and publish this.":
     "Solo un administrador puede verlo y publicarlo.",
@@ -469,10 +513,12 @@ export const catalogue = {
   "Only while the queue is open": "Solo mientras la cola está abierta",
   "Open a new case": "Abrir un caso nuevo",
   "Open now": "Abierto ahora",
+  "Open the report": "Abrir el informe",
   "Order tracking": "Seguimiento de pedidos",
   "Otherwise a caller who chose German needs an agent with the skill lang.de.":
     "Si no, quien elige alemán necesita un agente con la habilidad lang.de.",
   Outcomes: "Tipificaciones",
+  "Outcomes of conversations": "Tipificaciones de conversaciones",
   "Outgoing server (SMTP)": "Servidor de salida (SMTP)",
   "Outside of desk": "Fuera de desk",
   "Overdue case": "Caso vencido",
@@ -482,6 +528,7 @@ export const catalogue = {
   "Pause before the next attempt (minutes)": "Pausa antes del siguiente intento (minutos)",
   "Pause this rule": "Pausar esta regla",
   Paused: "En pausa",
+  "Pending or snoozed: {0}": "Pendientes o pospuestas: {0}",
   "Phone menu": "Menú telefónico",
   "Phone number ID": "ID del número de teléfono",
   "Phone numbers": "Números de teléfono",
@@ -516,11 +563,14 @@ export const catalogue = {
   "Record the calls": "Grabar las llamadas",
   "Record your voice": "Grabar su voz",
   "Recording. Speak now.": "Grabando. Hable ahora.",
+  Redo: "Rehacer",
   "Refresh token": "Token de actualización",
   Refund: "Reembolso",
   "Regression tests": "Pruebas de regresión",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "Quite los datos personales. Borrar al cliente no afecta a esta copia.",
+  "Removes an empty entry.": "Quita una entrada vacía.",
+  "Removes “{0}”.": "Quita «{0}».",
   "Renew within (days)": "Renovar en (días)",
   Repair: "Reparación",
   Replies: "Respuestas",
@@ -557,6 +607,7 @@ export const catalogue = {
   "Route by subject": "Enrutar por asunto",
   Routing: "Enrutamiento",
   Rows: "Filas",
+  Rule: "Regla",
   Rules: "Reglas",
   "Rules for campaigns": "Reglas para campañas",
   "Rules run in the order of their names, and start no other rules.":
@@ -580,6 +631,8 @@ export const catalogue = {
   "Secret for members' tokens (optional)": "Secreto para los tokens de miembros (opcional)",
   "Select a step to change it, or to add one after it.":
     "Seleccione un paso para cambiarlo o para añadir otro después.",
+  "Send an e-mail about unread notifications":
+    "Enviar un correo sobre las notificaciones no leídas",
   "Send the request to": "Enviar la solicitud a",
   "Send without logging in": "Enviar sin iniciar sesión",
   "Sender's number": "Número del remitente",
@@ -587,10 +640,13 @@ export const catalogue = {
   "Server that verifies senders": "Servidor que verifica a los remitentes",
   "Service account": "Cuenta de servicio",
   "Service level (%)": "Nivel de servicio (%)",
+  "Service level today, since {0}": "Nivel de servicio de hoy, desde las {0}",
   "Set the language": "Fijar el idioma",
   "Set up emergency calls": "Configure las llamadas de emergencia",
   "Set variables": "Asignar variables",
   "Set your opening hours": "Defina su horario de atención",
+  "Sets it to “{0}”.": "Lo establece en «{0}».",
+  "Show as TOML": "Mostrar como TOML",
   "Show it in the navigation": "Mostrarla en la navegación",
   "Show the answers": "Mostrar las respuestas",
   "Show the exact values. The customer answers yes or no.":
@@ -601,6 +657,7 @@ export const catalogue = {
   "Signing secret": "Secreto de firma",
   Silence: "Silencio",
   "Simulated. A test reaches no connector.": "Simulado. Una prueba no llega a ningún conector.",
+  "Since {0}": "Desde: {0}",
   Skipped: "Omitido",
   "Somebody else has changed this meanwhile.": "Otra persona lo ha cambiado mientras tanto.",
   "Somebody else has deleted this meanwhile.": "Otra persona lo ha eliminado mientras tanto.",
@@ -614,12 +671,15 @@ export const catalogue = {
   "Start a calling campaign": "Inicie una campaña de llamadas",
   "Start again": "Empezar de nuevo",
   "Start this flow": "Iniciar este flujo",
+  "Starting at {0}: {1}": "Empiezan a las {0}: {1}",
   "Starting the tests…": "Iniciando las pruebas…",
   "Starts {0}": "Inicia {0}",
   Steps: "Pasos",
   Subscription: "Suscripción",
   "Survey or voice app": "Encuesta o aplicación de voz",
   "Talking over the customer": "Interrumpir al cliente",
+  "Target: {0} in {1}": "Objetivo: {0} en {1}",
+  "Targets and alerts": "Objetivos y alertas",
   Teams: "Equipos",
   Templates: "Plantillas",
   "Test and publish it": "Probarlo y publicarlo",
@@ -655,10 +715,18 @@ export const catalogue = {
   "The first entry that matches a day applies.":
     "Se aplica la primera entrada que coincide con el día.",
   "The first whose condition holds is taken.": "Se toma la primera cuya condición se cumple.",
+  "The last hour is below target, with at least (customers)":
+    "La última hora está bajo el objetivo, con al menos (clientes)",
   "The last run has failed: {0}": "La última ejecución ha fallado: {0}",
   "The preview appears when the hours are complete.":
     "La vista previa aparece cuando el horario está completo.",
+  "The prompt of {0} may still offer it: “{1}”":
+    "Puede que la locución de {0} aún lo ofrezca: «{1}»",
   "The sender is one of": "El remitente es uno de estos",
+  "The service level through the day, with the target as a dashed line":
+    "El nivel de servicio a lo largo del día, con el objetivo como línea discontinua",
+  "The share of customers to answer in time. An empty field stands for {0}, the goal in Workforce.":
+    "La proporción de clientes que deben recibir respuesta a tiempo. Un campo vacío equivale a {0}, el objetivo de Planificación.",
   "The sound file cannot be loaded.": "No se puede cargar el archivo de audio.",
   "The subject has one of": "El asunto contiene alguno de estos términos",
   "The subject or the message has one of":
@@ -670,11 +738,14 @@ export const catalogue = {
     "Las pruebas se ejecutan antes de publicar los borradores.",
   "The text is spoken only if the audio file cannot be played.":
     "El texto solo se lee si no se puede reproducir el archivo de audio.",
+  "The time is a queue's answer target for calls, and otherwise a channel's reply target. An administrator sets them.":
+    "El tiempo es el objetivo de respuesta de la cola en las llamadas, y el del canal en lo demás. Los fija un administrador.",
   "The words must match as a whole, so also add forms such as the plural.":
     "Las palabras deben coincidir enteras, así que añada también formas como el plural.",
   "Their Reply-To names the customer.": "Su Reply-To indica el cliente.",
   Then: "Entonces",
   "Then go to": "Después ir a",
+  "There are no alerts": "No hay alertas",
   "There are no drafts": "No hay borradores",
   "There are no numbers yet": "Aún no hay números",
   "There are no phone menus": "No hay menús telefónicos",
@@ -684,7 +755,13 @@ export const catalogue = {
   "There are no tests": "No hay pruebas",
   "There is no difference.": "No hay diferencias.",
   "These changes become drafts again: {0}": "Estos cambios vuelven a ser borradores: {0}",
+  "These hours are an example. Visitors see those of the queue.":
+    "Este horario es un ejemplo. Los visitantes ven el de la cola.",
   "These numbers or prefixes are never screened.": "Estos números o prefijos nunca se filtran.",
+  "These queues are always open, for calls and for chats. Choose those that should follow the hours.":
+    "Estas colas están siempre abiertas, para llamadas y para chats. Elija las que deben seguir el horario.",
+  "These queues do not use these hours, and stay open as usual: {0}":
+    "Estas colas no usan este horario y siguen abiertas como de costumbre: {0}",
   "They are not saved yet. A draft stays in this browser, without its secrets.":
     "Aún no están guardados. Un borrador queda en este navegador, sin sus secretos.",
   "They multiply the forecast.": "Multiplican la previsión.",
@@ -696,6 +773,7 @@ export const catalogue = {
   "This is kept in git, in the set {0}. Your operator can change it there, or release it.":
     "Esto se mantiene en git, en el conjunto {0}. Su equipo de sistemas puede cambiarlo allí o liberarlo.",
   "This is required.": "Es obligatorio.",
+  "This was deleted. Save it to restore it.": "Esto se eliminó. Guárdelo para restaurarlo.",
   Threshold: "Umbral",
   "Thresholds of the search by meaning": "Umbrales de la búsqueda por significado",
   "Thresholds of the search by words": "Umbrales de la búsqueda por palabras",
@@ -705,6 +783,8 @@ export const catalogue = {
     "Para abrir antes, quite esta entrada de los festivos.",
   "Token URL": "URL del token",
   "Token of the bot": "Token del bot",
+  "Too many are waiting": "Hay demasiados en espera",
+  "Too many wait in a queue (customers)": "Demasiados esperan en una cola (clientes)",
   Totals: "Totales",
   "Transcribe what callers say while they wait": "Transcribir lo que se dice durante la espera",
   Transcripts: "Transcripciones",
@@ -728,6 +808,7 @@ export const catalogue = {
   "Use the default": "Usar el valor predeterminado",
   "Use their version": "Usar la otra versión",
   Used: "Usada",
+  "Used by": "Usado por",
   "User name": "Nombre de usuario",
   "User name and password": "Usuario y contraseña",
   "User that a service account acts for": "Usuario por el que actúa una cuenta de servicio",
@@ -736,11 +817,16 @@ export const catalogue = {
   Versions: "Versiones",
   Video: "Vídeo",
   "View all": "Ver todo",
+  "View all {0}": "Ver todos ({0})",
+  "View fewer": "Ver menos",
+  "View who is waiting": "Ver quién espera",
   Visitors: "Visitantes",
   "Visitors who leave get no reply. Add a mailbox, and choose it under Visitors.":
     "Los visitantes que se van no reciben respuesta. Añada un buzón y elíjalo en Visitantes.",
   Vocabulary: "Vocabulario",
   "Wait for the last agent (seconds)": "Esperar al último agente (segundos)",
+  "Waiting in {0}: {1}.": "En espera en {0}: {1}.",
+  "Web chat": "Chat web",
   Website: "Sitio web",
   Websites: "Sitios web",
   "Weekly hours": "Horario semanal",
@@ -763,6 +849,8 @@ export const catalogue = {
   "Where rejected callers can complain": "Dónde pueden reclamar los rechazados",
   "Where the other side keeps data, such as eu.":
     "Dónde guarda los datos la otra parte, por ejemplo eu.",
+  "While closed": "Cerrado",
+  "While open": "Abierto",
   "While the caller waits": "Mientras quien llama espera",
   "While waiting": "Durante la espera",
   "While waiting, repeat": "Durante la espera, repetir",
@@ -774,6 +862,10 @@ export const catalogue = {
   "Whom to call, and when": "A quién llamar y cuándo",
   "With it, the templates are read from WhatsApp.": "Con él, las plantillas se leen de WhatsApp.",
   "Within (seconds)": "En (segundos)",
+  "Without a choice, it is the one for invitations, or else the first by name.":
+    "Si no se elige, se usa el de las invitaciones o, si no, el primero por nombre.",
+  "Without any, conversations have the outcomes of calls.":
+    "Si no hay ninguna, se usan las de las llamadas.",
   Word: "Palabra",
   Words: "Palabras",
   "Words for a change": "Palabras para un cambio",
@@ -801,6 +893,8 @@ export const catalogue = {
   "You are always open": "Siempre está abierto",
   "You begin with one. Add another for each team, such as sales or billing.":
     "Empieza con una. Añada otra para cada equipo, como ventas o facturación.",
+  "Your company's name. It heads the widget and the help centre.":
+    "El nombre de su empresa. Encabeza el widget y el centro de ayuda.",
   "Your input is still here. Saving it would make these changes to their version:":
     "Lo que escribió sigue aquí. Guardarlo haría estos cambios en la otra versión:",
   "Your numbers that nobody has a reason to call.":
@@ -824,14 +918,20 @@ export const catalogue = {
   "Zoom out": "Alejar",
   "{0} (does not exist)": "{0} (no existe)",
   "{0} did not say": "{0} no lo dijo",
+  "{0} has talked for {1}.": "{0} lleva {1} hablando.",
+  "{0} in {1} since {2}.": "{0} en {1} desde las {2}.",
+  "{0} in {1}: the longest wait is {2}.": "{0} en {1}: la espera más larga es de {2}.",
   "{0} left without an answer": "{0} se fue sin respuesta",
+  "{0} longest": "máx. {0}",
   "{0} of {1} done": "{0} de {1} hechos",
   "{0} of {1} have run": "Ejecutadas: {0} de {1}",
+  "{0} of {1} on the roster are logged in": "Conectados: {0} de {1} de turno",
   "{0} of {1} passed at {2}": "{0} de {1} superadas ({2})",
   "{0} the week before": "{0} la semana anterior",
   "{0}, from": "{0}, desde",
   "{0}, now leads to {1}": "{0}, ahora lleva a {1}",
   "{0}, until": "{0}, hasta",
+  "{0}: below target": "{0}: bajo el objetivo",
   "“{0}” is the name of a queue. Check that it suits this language.":
     "«{0}» es el nombre de una cola. Compruebe que sirve en este idioma.",
 };

@@ -11,6 +11,9 @@ export const catalogue: typeof es = {
   "A built-in outcome that you remove gets its usual action.":
     "Une qualification intégrée que vous retirez reprend son action habituelle.",
   "A call begins in the first.": "Un appel commence dans la première.",
+  "A call has lasted (minutes)": "Un appel dure depuis (minutes)",
+  "A call is running long": "Un appel dure longtemps",
+  "A caller has waited (seconds)": "Un appelant attend depuis (secondes)",
   "A case is opened": "Un dossier est ouvert",
   "A case is overdue": "Un dossier est en retard",
   "A case is resolved": "Un dossier est résolu",
@@ -42,6 +45,7 @@ export const catalogue: typeof es = {
     "Un second onglet appelle votre menu, et vous décrochez dans celui-ci. Aucun opérateur n’est nécessaire.",
   "A team is the agents whose skills fit a queue. A confined agent reads only their queues and their own work.":
     "Une équipe regroupe les agents dont les compétences conviennent à une file. Un agent restreint ne voit que ses files et son propre travail.",
+  "A wait is too long": "Une attente est trop longue",
   "Abandoned after (seconds)": "Abandon après (secondes)",
   "Access token": "Jeton d’accès",
   "Account SID": "SID du compte",
@@ -65,6 +69,8 @@ export const catalogue: typeof es = {
   "Add to this article": "Ajouter à cet article",
   "Add to your website": "Ajouter à votre site",
   "Add your queues": "Ajoutez vos files",
+  "Adds an empty entry.": "Ajoute une entrée vide.",
+  "Adds “{0}”.": "Ajoute « {0} ».",
   Adults: "Adultes",
   Advanced: "Avancé",
   "After a finished request": "Après une demande traitée",
@@ -85,6 +91,8 @@ export const catalogue: typeof es = {
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "Un agent appartient à la première équipe, par ordre alphabétique, dont il a la compétence.",
   "An agent has reported the caller": "Un agent a signalé l’appelant",
+  "An unassigned conversation is overdue by (minutes)":
+    "Une conversation non attribuée est en retard de (minutes)",
   Announcement: "Annonce",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "Répondez aux e-mails dans la même boîte de réception. Il vous faut les paramètres IMAP et SMTP.",
@@ -99,6 +107,9 @@ export const catalogue: typeof es = {
   "Any JSON API": "Toute API JSON",
   "App secret": "Secret de l’application",
   Appearance: "Apparence",
+  Apply: "Appliquer",
+  "Apply to queues…": "Appliquer aux files…",
+  "Apply {0} to queues": "Appliquer {0} aux files",
   Article: "Article",
   "As proposed, it asks your survey question.":
     "Tel que proposé, il pose votre question d’enquête.",
@@ -111,10 +122,13 @@ export const catalogue: typeof es = {
   Asked: "Occurrences",
   "Asks for other words": "Demande de reformuler",
   "Asks {0}": "Demande {0}",
+  Assign: "Attribuer",
   "Assign a number": "Attribuer un numéro",
   "Assign a phone number": "Attribuez un numéro de téléphone",
+  "Assign {0}": "Attribuer {0}",
   Assignment: "Attribution",
   "At any hour within (minutes)": "À toute heure dans un délai de (minutes)",
+  "At risk": "À risque",
   "Attempts for each lead": "Tentatives par prospect",
   "Attempts for each number in 30 days": "Tentatives par numéro sur 30 jours",
   "Attempts for each number in a day": "Tentatives par numéro et par jour",
@@ -135,6 +149,7 @@ export const catalogue: typeof es = {
   "Began before (Unix milliseconds)": "Début avant (millisecondes Unix)",
   "Begin when": "Démarrer quand",
   "Begins with": "Commence par",
+  "Below target": "Sous l’objectif",
   "Besides open, pending and resolved.": "En plus des statuts ouvert, en suspens et résolu.",
   Body: "Corps",
   Branch: "Aiguiller",
@@ -148,12 +163,17 @@ export const catalogue: typeof es = {
     "Par défaut : images, enregistrements et documents. Une liste vide désactive l’envoi de fichiers.",
   "By e-mail (seconds)": "Par e-mail (secondes)",
   "Call again after (minutes)": "Rappeler après (minutes)",
+  "Call no. {0} in 24 hours": "Appel nº {0} en 24 heures",
   "Call only leads who have consented": "N’appeler que les prospects ayant consenti",
   "Call screening": "Filtrage des appels",
   "Call-backs": "Rappels",
+  "Called {0}": "A appelé le {0}",
   "Calling hours": "Horaires d’appel",
   "Calls and messages wait in a queue until an agent is free.":
     "Les appels et les messages attendent dans une file qu’un agent soit libre.",
+  "Calls ring while an agent has a chat": "Les appels sonnent quand un agent a un chat",
+  "Calls ring while an agent has an open e-mail":
+    "Les appels sonnent quand un agent a un e-mail ouvert",
   Campaign: "Campagne",
   "Campaigns must offer to stop further calls":
     "Les campagnes doivent proposer de ne plus être appelé",
@@ -163,13 +183,19 @@ export const catalogue: typeof es = {
   "Change the conversation": "Modifier la conversation",
   "Changed by": "Modifié par",
   Changes: "Modifications",
+  "Changes from “{0}” to “{1}”.": "Passe de « {0} » à « {1} ».",
+  "Changes the order.": "Change l’ordre.",
   "Channel secret": "Secret du canal",
   "Channels and routing": "Canaux et routage",
   "Chat model": "Modèle de chat",
   "Chat widget": "Widget de chat",
+  "Chats are offered during a call": "Les chats sont proposés pendant un appel",
+  "Chats include SMS and messengers. A voicemail never keeps calls from ringing.":
+    "Les chats incluent les SMS et les messageries. Un message vocal n’empêche jamais les appels de sonner.",
   Checking: "Vérification en cours",
   Choices: "Choix",
   "Choose a menu": "Choisissez un menu",
+  "Choose an agent.": "Choisissez un agent.",
   "Choose when you answer, and add your holidays.":
     "Choisissez quand vous répondez, et ajoutez vos jours fériés.",
   "Client ID": "ID client",
@@ -198,7 +224,8 @@ export const catalogue: typeof es = {
   "Corrects the calendar after the moon sighting, such as 1448-09 and 2027-02-09.":
     "Corrige le calendrier après l’observation de la lune, par exemple 1448-09 et 2027-02-09.",
   "Count as an answering machine": "Compter comme un répondeur",
-  "Create them in Settings, Skills.": "Créez-les dans Paramètres, Compétences.",
+  "Customers wait while no agent fits (seconds)":
+    "Des clients attendent sans agent qui convienne (secondes)",
   "Damaged goods": "Marchandise endommagée",
   "Data and actions": "Données et actions",
   "Data region": "Région des données",
@@ -207,6 +234,7 @@ export const catalogue: typeof es = {
   Default: "Par défaut",
   "Delete after (days)": "Supprimer après (jours)",
   "Delete step": "Supprimer l’étape",
+  "Delete the step {0}?": "Supprimer l’étape {0} ?",
   Deleted: "Supprimé",
   Differences: "Différences",
   Dismiss: "Ignorer",
@@ -214,6 +242,8 @@ export const catalogue: typeof es = {
   "Does not say “{0}”": "Ne dit pas « {0} »",
   During: "Pendant",
   "E-mail address": "Adresse e-mail",
+  "E-mail is assigned during a call": "Les e-mails sont attribués pendant un appel",
+  "E-mail to users": "E-mails aux utilisateurs",
   "Each gets a link to log in, a role and skills.":
     "Chacun reçoit un lien de connexion, un rôle et des compétences.",
   "Each row has a question, and the article that should answer it. Leave that empty if the question is off-topic. The file replaces the earlier one.":
@@ -221,7 +251,6 @@ export const catalogue: typeof es = {
   "Each run asks these questions, and shows how many of them get the right article.":
     "Chaque exécution pose ces questions et indique combien obtiennent le bon article.",
   "Edit as TOML": "Modifier en TOML",
-  "Edit as a form": "Modifier dans un formulaire",
   "Edit the tests": "Modifier les tests",
   "Empty flow": "Scénario vide",
   "Empty or 0 is no limit.": "Vide ou 0 : aucune limite.",
@@ -235,6 +264,7 @@ export const catalogue: typeof es = {
     "Vide : votre numéro le plus proche de celui du prospect.",
   End: "Fin",
   "End idle sessions after (minutes)": "Fermer les sessions inactives après (minutes)",
+  "Ended at {0}.": "Terminée à {0}.",
   Enforce: "Appliquer",
   "Enter a whole number, 0 or more.": "Saisissez un nombre entier, 0 ou plus.",
   "Enter at the provider": "À saisir chez le fournisseur",
@@ -343,7 +373,9 @@ export const catalogue: typeof es = {
   "It runs the action": "Il exécute l’action",
   "It starts the flow": "Il démarre le scénario",
   "It still needs legal review": "Validation juridique encore nécessaire",
+  "It will be removed.": "Ce lien sera retiré.",
   "It will be stored as {0}.": "Sera enregistré sous {0}.",
+  "It will lead to {0}.": "Mènera à {0}.",
   "It writes from your articles, and can be wrong":
     "Il rédige à partir de vos articles, et peut se tromper",
   "Its lists' names begin with": "Les noms de ses listes commencent par",
@@ -356,6 +388,7 @@ export const catalogue: typeof es = {
   "Keep as a draft": "Conserver comme brouillon",
   "Kept in git": "Géré dans git",
   Key: "Touche",
+  "Key {0}": "Touche {0}",
   Keys: "Touches",
   Keywords: "Mots-clés",
   "Kind of answer": "Type de réponse",
@@ -368,6 +401,8 @@ export const catalogue: typeof es = {
   Leave: "Congés",
   Left: "Gauche",
   Limits: "Limites",
+  "Listen to the call": "Écouter l’appel",
+  "Long call": "Appel long",
   "Longest silence (seconds)": "Silence maximal (secondes)",
   "Longest wait (seconds)": "Attente maximale (secondes)",
   "Look up the caller at": "Rechercher l’appelant sur",
@@ -379,6 +414,7 @@ export const catalogue: typeof es = {
   Mailbox: "Boîte e-mail",
   "Mailbox for invitations and password resets":
     "Boîte e-mail pour les invitations et les réinitialisations de mot de passe",
+  "Mailbox for notifications and reports": "Boîte e-mail pour les notifications et les rapports",
   "Mailbox for unseen replies": "Boîte e-mail pour les réponses non vues",
   "Make a backup": "Faites une sauvegarde",
   "Make a test call": "Passer un appel de test",
@@ -393,6 +429,7 @@ export const catalogue: typeof es = {
   Message: "Message",
   "Message for abandoned and agentless calls": "Message pour les appels abandonnés et sans agent",
   "Message to the customer (optional)": "Message au client (facultatif)",
+  Messengers: "Messageries",
   "Meta has approved the tag HUMAN_AGENT": "Meta a approuvé le tag HUMAN_AGENT",
   Method: "Méthode",
   "Microsoft 365 and Gmail need it in place of a password.":
@@ -417,6 +454,7 @@ export const catalogue: typeof es = {
   "Most records that a user may see in an hour":
     "Maximum de fiches consultables par utilisateur et par heure",
   "Most uploads a day (MiB)": "Volume maximal de fichiers par jour (Mio)",
+  "Most urgent first": "Les plus urgents d’abord",
   "Move {0} up": "Monter {0}",
   "Names of the digits, from zero": "Noms des chiffres, à partir de zéro",
   "National do-not-call registry": "Registre national d’opposition",
@@ -430,9 +468,12 @@ export const catalogue: typeof es = {
   "New menu in two languages": "Nouveau menu en deux langues",
   "New opening hours": "Nouveaux horaires d’ouverture",
   "New queue": "Nouvelle file",
+  "New skill": "Nouvelle compétence",
   "New step": "Nouvelle étape",
   No: "Non",
+  "No agent for {0}": "Aucun agent pour {0}",
   "No agent has its skills.": "Aucun agent n’a ses compétences.",
+  "No available agent can take them.": "Aucun agent disponible ne peut les prendre.",
   "No customer sees this, and no connector is called.":
     "Aucun client ne voit ceci, et aucun connecteur n’est appelé.",
   "No draft has been published yet": "Aucun brouillon n’a encore été publié",
@@ -444,6 +485,8 @@ export const catalogue: typeof es = {
     "Personne ne peut répondre. Attribuez les compétences à un agent, ou exigez-en moins.",
   "Not used": "Non utilisé",
   "Nothing has been changed yet": "Rien n’a encore été modifié",
+  "Nothing uses these hours yet, so they have no effect.":
+    "Rien n’utilise encore ces horaires : ils sont donc sans effet.",
   "Nothing was recorded. Check the microphone.": "Rien n’a été enregistré. Vérifiez le microphone.",
   "Numbers of emergency services": "Numéros des services d’urgence",
   "Numbers to ring": "Numéros à faire sonner",
@@ -458,6 +501,7 @@ export const catalogue: typeof es = {
   "On calls (seconds)": "Par téléphone (secondes)",
   "On in {0} channels": "Activé sur {0} {0, plural, one {canal} many {canaux} other {canaux}}",
   "On in: {0}": "Activé sur : {0}",
+  "On target": "Objectif atteint",
   "One row for each item of": "Une ligne par élément de",
   "Only an administrator can see and publish this.":
     "Seul un administrateur peut voir et publier ceci.",
@@ -472,10 +516,12 @@ export const catalogue: typeof es = {
   "Only while the queue is open": "Seulement quand la file est ouverte",
   "Open a new case": "Ouvrir un nouveau dossier",
   "Open now": "Actuellement ouvert",
+  "Open the report": "Ouvrir le rapport",
   "Order tracking": "Suivi de commande",
   "Otherwise a caller who chose German needs an agent with the skill lang.de.":
     "Sinon, un appelant qui a choisi l’allemand a besoin d’un agent ayant la compétence lang.de.",
   Outcomes: "Qualifications",
+  "Outcomes of conversations": "Qualifications des conversations",
   "Outgoing server (SMTP)": "Serveur sortant (SMTP)",
   "Outside of desk": "En dehors de desk",
   "Overdue case": "Dossier en retard",
@@ -485,6 +531,7 @@ export const catalogue: typeof es = {
   "Pause before the next attempt (minutes)": "Pause avant la prochaine tentative (minutes)",
   "Pause this rule": "Suspendre cette règle",
   Paused: "Suspendue",
+  "Pending or snoozed: {0}": "En attente ou reportées : {0}",
   "Phone menu": "Menu vocal",
   "Phone number ID": "ID du numéro de téléphone",
   "Phone numbers": "Numéros de téléphone",
@@ -519,11 +566,14 @@ export const catalogue: typeof es = {
   "Record the calls": "Enregistrer les appels",
   "Record your voice": "Enregistrer votre voix",
   "Recording. Speak now.": "Enregistrement en cours. Parlez.",
+  Redo: "Rétablir",
   "Refresh token": "Jeton d’actualisation",
   Refund: "Remboursement",
   "Regression tests": "Tests de régression",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "Retirez les données personnelles. L’effacement du client ne s’applique pas à cette copie.",
+  "Removes an empty entry.": "Retire une entrée vide.",
+  "Removes “{0}”.": "Retire « {0} ».",
   "Renew within (days)": "Renouveler sous (jours)",
   Repair: "Réparation",
   Replies: "Réponses",
@@ -560,6 +610,7 @@ export const catalogue: typeof es = {
   "Route by subject": "Acheminer selon l’objet",
   Routing: "Routage",
   Rows: "Lignes",
+  Rule: "Règle",
   Rules: "Règles",
   "Rules for campaigns": "Règles des campagnes",
   "Rules run in the order of their names, and start no other rules.":
@@ -583,6 +634,7 @@ export const catalogue: typeof es = {
   "Secret for members' tokens (optional)": "Secret des jetons de membres (facultatif)",
   "Select a step to change it, or to add one after it.":
     "Sélectionnez une étape pour la modifier, ou pour en ajouter une à sa suite.",
+  "Send an e-mail about unread notifications": "Envoyer un e-mail pour les notifications non lues",
   "Send the request to": "Envoyer la requête à",
   "Send without logging in": "Envoyer sans authentification",
   "Sender's number": "Numéro de l’expéditeur",
@@ -590,10 +642,13 @@ export const catalogue: typeof es = {
   "Server that verifies senders": "Serveur qui vérifie les expéditeurs",
   "Service account": "Compte de service",
   "Service level (%)": "Niveau de service (%)",
+  "Service level today, since {0}": "Niveau de service du jour, depuis {0}",
   "Set the language": "Définir la langue",
   "Set up emergency calls": "Configurez les appels d’urgence",
   "Set variables": "Définir des variables",
   "Set your opening hours": "Définissez vos horaires d’ouverture",
+  "Sets it to “{0}”.": "Définit la valeur sur « {0} ».",
+  "Show as TOML": "Afficher en TOML",
   "Show it in the navigation": "Afficher dans la navigation",
   "Show the answers": "Afficher les réponses",
   "Show the exact values. The customer answers yes or no.":
@@ -604,6 +659,7 @@ export const catalogue: typeof es = {
   "Signing secret": "Secret de signature",
   Silence: "Silence",
   "Simulated. A test reaches no connector.": "Simulation. Un test n’atteint aucun connecteur.",
+  "Since {0}": "Depuis {0}",
   Skipped: "Passé",
   "Somebody else has changed this meanwhile.":
     "Quelqu’un d’autre a modifié cet élément entre-temps.",
@@ -619,12 +675,15 @@ export const catalogue: typeof es = {
   "Start a calling campaign": "Lancez une campagne d’appels",
   "Start again": "Recommencer",
   "Start this flow": "Démarrer ce scénario",
+  "Starting at {0}: {1}": "Début à {0} : {1}",
   "Starting the tests…": "Lancement des tests…",
   "Starts {0}": "Démarre {0}",
   Steps: "Étapes",
   Subscription: "Abonnement",
   "Survey or voice app": "Enquête ou application vocale",
   "Talking over the customer": "Interruptions du client par l’agent",
+  "Target: {0} in {1}": "Objectif : {0} en {1}",
+  "Targets and alerts": "Objectifs et alertes",
   Teams: "Équipes",
   Templates: "Modèles",
   "Test and publish it": "Tester et publier",
@@ -662,10 +721,18 @@ export const catalogue: typeof es = {
     "La première entrée qui correspond à un jour s’applique.",
   "The first whose condition holds is taken.":
     "La première dont la condition est remplie est suivie.",
+  "The last hour is below target, with at least (customers)":
+    "La dernière heure est sous l’objectif, avec au moins (clients)",
   "The last run has failed: {0}": "La dernière exécution a échoué : {0}",
   "The preview appears when the hours are complete.":
     "L’aperçu apparaît quand les horaires sont complets.",
+  "The prompt of {0} may still offer it: “{1}”":
+    "Le guide vocal de {0} la propose peut-être encore : « {1} »",
   "The sender is one of": "L’expéditeur figure parmi",
+  "The service level through the day, with the target as a dashed line":
+    "Le niveau de service au fil de la journée, avec l’objectif en pointillés",
+  "The share of customers to answer in time. An empty field stands for {0}, the goal in Workforce.":
+    "La part des clients à qui répondre à temps. Un champ vide vaut {0}, l’objectif de la Planification.",
   "The sound file cannot be loaded.": "Impossible de charger le fichier son.",
   "The subject has one of": "L’objet contient l’un de ces termes",
   "The subject or the message has one of": "L’objet ou le message contient l’un de ces termes",
@@ -676,11 +743,14 @@ export const catalogue: typeof es = {
     "Les tests s’exécutent avant la publication des brouillons.",
   "The text is spoken only if the audio file cannot be played.":
     "Le texte n’est prononcé que si le fichier audio ne peut pas être lu.",
+  "The time is a queue's answer target for calls, and otherwise a channel's reply target. An administrator sets them.":
+    "Le délai est l’objectif de réponse de la file pour les appels, et sinon celui du canal. Un administrateur les définit.",
   "The words must match as a whole, so also add forms such as the plural.":
     "Les mots doivent correspondre en entier : ajoutez aussi des formes comme le pluriel.",
   "Their Reply-To names the customer.": "Leur Reply-To désigne le client.",
   Then: "Alors",
   "Then go to": "Puis aller à",
+  "There are no alerts": "Aucune alerte",
   "There are no drafts": "Aucun brouillon",
   "There are no numbers yet": "Aucun numéro pour l’instant",
   "There are no phone menus": "Aucun menu vocal",
@@ -690,8 +760,14 @@ export const catalogue: typeof es = {
   "There are no tests": "Aucun test",
   "There is no difference.": "Aucune différence.",
   "These changes become drafts again: {0}": "Ces modifications redeviennent des brouillons : {0}",
+  "These hours are an example. Visitors see those of the queue.":
+    "Ces horaires sont un exemple. Les visiteurs voient ceux de la file.",
   "These numbers or prefixes are never screened.":
     "Ces numéros ou préfixes ne sont jamais filtrés.",
+  "These queues are always open, for calls and for chats. Choose those that should follow the hours.":
+    "Ces files sont toujours ouvertes, pour les appels comme pour les chats. Choisissez celles qui doivent suivre les horaires.",
+  "These queues do not use these hours, and stay open as usual: {0}":
+    "Ces files n’utilisent pas ces horaires et restent ouvertes comme d’habitude : {0}",
   "They are not saved yet. A draft stays in this browser, without its secrets.":
     "Elles ne sont pas encore enregistrées. Un brouillon reste dans ce navigateur, sans ses secrets.",
   "They multiply the forecast.": "Ils multiplient la prévision.",
@@ -704,6 +780,8 @@ export const catalogue: typeof es = {
   "This is kept in git, in the set {0}. Your operator can change it there, or release it.":
     "Cet élément est géré dans git, dans l’ensemble {0}. Votre exploitant peut l’y modifier, ou le libérer.",
   "This is required.": "Ce champ est obligatoire.",
+  "This was deleted. Save it to restore it.":
+    "Cet élément a été supprimé. Enregistrez-le pour le restaurer.",
   Threshold: "Seuil",
   "Thresholds of the search by meaning": "Seuils de la recherche sémantique",
   "Thresholds of the search by words": "Seuils de la recherche par mots",
@@ -713,6 +791,8 @@ export const catalogue: typeof es = {
     "Pour rouvrir plus tôt, retirez cette entrée des jours fériés.",
   "Token URL": "URL du jeton",
   "Token of the bot": "Jeton du bot",
+  "Too many are waiting": "Trop de clients attendent",
+  "Too many wait in a queue (customers)": "Trop d’attente dans une file (clients)",
   Totals: "Totaux",
   "Transcribe what callers say while they wait":
     "Transcrire ce que disent les appelants pendant l’attente",
@@ -737,6 +817,7 @@ export const catalogue: typeof es = {
   "Use the default": "Utiliser la valeur par défaut",
   "Use their version": "Utiliser l’autre version",
   Used: "Utilisé",
+  "Used by": "Utilisé par",
   "User name": "Nom d’utilisateur",
   "User name and password": "Nom d’utilisateur et mot de passe",
   "User that a service account acts for": "Utilisateur pour lequel agit un compte de service",
@@ -745,11 +826,16 @@ export const catalogue: typeof es = {
   Versions: "Versions",
   Video: "Vidéo",
   "View all": "Tout afficher",
+  "View all {0}": "Tout afficher ({0})",
+  "View fewer": "Afficher moins",
+  "View who is waiting": "Voir qui attend",
   Visitors: "Visiteurs",
   "Visitors who leave get no reply. Add a mailbox, and choose it under Visitors.":
     "Les visiteurs qui partent ne reçoivent pas de réponse. Ajoutez une boîte e-mail, puis choisissez-la dans Visiteurs.",
   Vocabulary: "Vocabulaire",
   "Wait for the last agent (seconds)": "Attendre le dernier agent (secondes)",
+  "Waiting in {0}: {1}.": "En attente dans {0} : {1}.",
+  "Web chat": "Chat web",
   Website: "Site web",
   Websites: "Sites web",
   "Weekly hours": "Horaires hebdomadaires",
@@ -772,6 +858,8 @@ export const catalogue: typeof es = {
   "Where rejected callers can complain": "Où les appelants rejetés peuvent faire une réclamation",
   "Where the other side keeps data, such as eu.":
     "Où l’autre partie conserve les données, par exemple eu.",
+  "While closed": "Fermé",
+  "While open": "Ouvert",
   "While the caller waits": "Pendant que l’appelant attend",
   "While waiting": "Pendant l’attente",
   "While waiting, repeat": "Pendant l’attente, répéter",
@@ -783,6 +871,10 @@ export const catalogue: typeof es = {
   "Whom to call, and when": "Qui appeler, et quand",
   "With it, the templates are read from WhatsApp.": "Permet de lire les modèles depuis WhatsApp.",
   "Within (seconds)": "En moins de (secondes)",
+  "Without a choice, it is the one for invitations, or else the first by name.":
+    "Sans choix, c’est celle des invitations, ou à défaut la première par nom.",
+  "Without any, conversations have the outcomes of calls.":
+    "À défaut, celles des appels s’appliquent.",
   Word: "Mot",
   Words: "Mots",
   "Words for a change": "Mots pour un changement",
@@ -810,6 +902,8 @@ export const catalogue: typeof es = {
   "You are always open": "Vous êtes toujours ouvert",
   "You begin with one. Add another for each team, such as sales or billing.":
     "Vous en avez une au départ. Ajoutez-en une par équipe, comme les ventes ou la facturation.",
+  "Your company's name. It heads the widget and the help centre.":
+    "Le nom de votre entreprise. Il figure en tête du widget et du centre d’aide.",
   "Your input is still here. Saving it would make these changes to their version:":
     "Votre saisie est conservée. L’enregistrer apporterait ces modifications à l’autre version :",
   "Your numbers that nobody has a reason to call.":
@@ -833,14 +927,20 @@ export const catalogue: typeof es = {
   "Zoom out": "Zoom arrière",
   "{0} (does not exist)": "{0} (n’existe pas)",
   "{0} did not say": "{0} sans avis",
+  "{0} has talked for {1}.": "{0} parle depuis {1}.",
+  "{0} in {1} since {2}.": "{0} dans {1} depuis {2}.",
+  "{0} in {1}: the longest wait is {2}.": "{0} dans {1} : l’attente la plus longue est de {2}.",
   "{0} left without an answer": "Départs sans réponse : {0}",
+  "{0} longest": "max. {0}",
   "{0} of {1} done": "Terminé : {0} sur {1}",
   "{0} of {1} have run": "Exécutés : {0} sur {1}",
+  "{0} of {1} on the roster are logged in": "Connectés : {0} sur {1} au planning",
   "{0} of {1} passed at {2}": "Réussis : {0} sur {1} ({2})",
   "{0} the week before": "{0} la semaine précédente",
   "{0}, from": "{0}, de",
   "{0}, now leads to {1}": "{0}, mène actuellement à {1}",
   "{0}, until": "{0}, jusqu’à",
+  "{0}: below target": "{0} : sous l’objectif",
   "“{0}” is the name of a queue. Check that it suits this language.":
     "« {0} » est le nom d’une file. Vérifiez qu’il convient à cette langue.",
 };

@@ -11,6 +11,9 @@ export const catalogue: typeof es = {
   "A built-in outcome that you remove gets its usual action.":
     "Uma tabulação integrada que você remover recebe sua ação habitual.",
   "A call begins in the first.": "A chamada começa no primeiro.",
+  "A call has lasted (minutes)": "Uma chamada já dura (minutos)",
+  "A call is running long": "Uma chamada está demorando",
+  "A caller has waited (seconds)": "Quem liga já esperou (segundos)",
   "A case is opened": "Um caso é aberto",
   "A case is overdue": "Um caso está em atraso",
   "A case is resolved": "Um caso é resolvido",
@@ -42,6 +45,7 @@ export const catalogue: typeof es = {
     "Uma segunda aba liga para o seu menu, e você atende nesta. Não é preciso ter operadora.",
   "A team is the agents whose skills fit a queue. A confined agent reads only their queues and their own work.":
     "Uma equipe reúne os agentes com habilidades compatíveis com uma fila. Um agente restrito vê apenas as próprias filas e o próprio trabalho.",
+  "A wait is too long": "Uma espera está longa demais",
   "Abandoned after (seconds)": "Abandonada após (segundos)",
   "Access token": "Token de acesso",
   "Account SID": "SID da conta",
@@ -65,6 +69,8 @@ export const catalogue: typeof es = {
   "Add to this article": "Adicionar a este artigo",
   "Add to your website": "Adicionar ao seu site",
   "Add your queues": "Adicione suas filas",
+  "Adds an empty entry.": "Adiciona uma entrada vazia.",
+  "Adds “{0}”.": "Adiciona “{0}”.",
   Adults: "Adultos",
   Advanced: "Avançado",
   "After a finished request": "Após uma solicitação concluída",
@@ -86,6 +92,8 @@ export const catalogue: typeof es = {
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "O agente pertence à primeira equipe, por ordem de nome, cuja habilidade ele tenha.",
   "An agent has reported the caller": "Um agente denunciou o chamador",
+  "An unassigned conversation is overdue by (minutes)":
+    "Uma conversa não atribuída está em atraso há (minutos)",
   Announcement: "Aviso",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "Responda a e-mails na mesma caixa de entrada. Você precisa dos dados de IMAP e SMTP.",
@@ -100,6 +108,9 @@ export const catalogue: typeof es = {
   "Any JSON API": "Qualquer API JSON",
   "App secret": "Segredo do app",
   Appearance: "Aparência",
+  Apply: "Aplicar",
+  "Apply to queues…": "Aplicar às filas…",
+  "Apply {0} to queues": "Aplicar {0} às filas",
   Article: "Artigo",
   "As proposed, it asks your survey question.": "Como proposto, faz a pergunta da sua pesquisa.",
   "As proposed, it reaches your agents.": "Como proposto, leva aos seus agentes.",
@@ -111,10 +122,13 @@ export const catalogue: typeof es = {
   Asked: "Vezes",
   "Asks for other words": "Pede para reformular",
   "Asks {0}": "Pergunta {0}",
+  Assign: "Atribuir",
   "Assign a number": "Atribuir número",
   "Assign a phone number": "Atribua um número de telefone",
+  "Assign {0}": "Atribuir {0}",
   Assignment: "Atribuição",
   "At any hour within (minutes)": "A qualquer hora em até (minutos)",
+  "At risk": "Em risco",
   "Attempts for each lead": "Tentativas por lead",
   "Attempts for each number in 30 days": "Tentativas por número em 30 dias",
   "Attempts for each number in a day": "Tentativas por número em um dia",
@@ -135,6 +149,7 @@ export const catalogue: typeof es = {
   "Began before (Unix milliseconds)": "Início antes de (milissegundos Unix)",
   "Begin when": "Iniciar quando",
   "Begins with": "Começa com",
+  "Below target": "Abaixo da meta",
   "Besides open, pending and resolved.": "Além de aberto, pendente e resolvido.",
   Body: "Corpo",
   Branch: "Ramificar",
@@ -148,12 +163,17 @@ export const catalogue: typeof es = {
     "Por padrão, imagens, gravações e documentos. Uma lista vazia desativa o envio de arquivos.",
   "By e-mail (seconds)": "Por e-mail (segundos)",
   "Call again after (minutes)": "Ligar novamente após (minutos)",
+  "Call no. {0} in 24 hours": "{0}ª chamada em 24 horas",
   "Call only leads who have consented": "Ligar apenas para leads que consentiram",
   "Call screening": "Triagem de chamadas",
   "Call-backs": "Retornos de chamada",
+  "Called {0}": "Ligou para {0}",
   "Calling hours": "Horário de ligações",
   "Calls and messages wait in a queue until an agent is free.":
     "Chamadas e mensagens aguardam em uma fila até um agente ficar livre.",
+  "Calls ring while an agent has a chat": "As chamadas tocam enquanto um agente tem um chat",
+  "Calls ring while an agent has an open e-mail":
+    "As chamadas tocam enquanto um agente tem um e-mail aberto",
   Campaign: "Campanha",
   "Campaigns must offer to stop further calls":
     "As campanhas devem oferecer a opção de não receber mais chamadas",
@@ -163,13 +183,19 @@ export const catalogue: typeof es = {
   "Change the conversation": "Alterar a conversa",
   "Changed by": "Alterado por",
   Changes: "Alterações",
+  "Changes from “{0}” to “{1}”.": "Muda de “{0}” para “{1}”.",
+  "Changes the order.": "Altera a ordem.",
   "Channel secret": "Segredo do canal",
   "Channels and routing": "Canais e roteamento",
   "Chat model": "Modelo de chat",
   "Chat widget": "Widget de chat",
+  "Chats are offered during a call": "Chats são oferecidos durante uma chamada",
+  "Chats include SMS and messengers. A voicemail never keeps calls from ringing.":
+    "Chats incluem SMS e mensageiros. Uma mensagem de voz nunca impede que as chamadas toquem.",
   Checking: "Verificando",
   Choices: "Opções",
   "Choose a menu": "Escolha um menu",
+  "Choose an agent.": "Escolha um agente.",
   "Choose when you answer, and add your holidays.":
     "Escolha quando você atende e adicione seus feriados.",
   "Client ID": "ID do cliente",
@@ -198,7 +224,8 @@ export const catalogue: typeof es = {
   "Corrects the calendar after the moon sighting, such as 1448-09 and 2027-02-09.":
     "Corrige o calendário após o avistamento da lua, como 1448-09 e 2027-02-09.",
   "Count as an answering machine": "Contar como secretária eletrônica",
-  "Create them in Settings, Skills.": "Crie-as em Configurações, Habilidades.",
+  "Customers wait while no agent fits (seconds)":
+    "Clientes aguardam sem agente compatível (segundos)",
   "Damaged goods": "Produto danificado",
   "Data and actions": "Dados e ações",
   "Data region": "Região dos dados",
@@ -207,6 +234,7 @@ export const catalogue: typeof es = {
   Default: "Padrão",
   "Delete after (days)": "Excluir após (dias)",
   "Delete step": "Excluir etapa",
+  "Delete the step {0}?": "Excluir a etapa {0}?",
   Deleted: "Excluído",
   Differences: "Diferenças",
   Dismiss: "Dispensar",
@@ -214,6 +242,8 @@ export const catalogue: typeof es = {
   "Does not say “{0}”": "Não diz “{0}”",
   During: "Durante",
   "E-mail address": "Endereço de e-mail",
+  "E-mail is assigned during a call": "E-mails são atribuídos durante uma chamada",
+  "E-mail to users": "E-mails aos usuários",
   "Each gets a link to log in, a role and skills.":
     "Cada um recebe um link de acesso, uma função e habilidades.",
   "Each row has a question, and the article that should answer it. Leave that empty if the question is off-topic. The file replaces the earlier one.":
@@ -221,7 +251,6 @@ export const catalogue: typeof es = {
   "Each run asks these questions, and shows how many of them get the right article.":
     "Cada execução faz estas perguntas e mostra quantas recebem o artigo certo.",
   "Edit as TOML": "Editar como TOML",
-  "Edit as a form": "Editar como formulário",
   "Edit the tests": "Editar testes",
   "Empty flow": "Fluxo vazio",
   "Empty or 0 is no limit.": "Vazio ou 0: sem limite.",
@@ -235,6 +264,7 @@ export const catalogue: typeof es = {
     "Vazio: o seu número mais próximo do número do lead.",
   End: "Encerrar",
   "End idle sessions after (minutes)": "Encerrar sessões inativas após (minutos)",
+  "Ended at {0}.": "Terminou às {0}.",
   Enforce: "Aplicar",
   "Enter a whole number, 0 or more.": "Digite um número inteiro, 0 ou maior.",
   "Enter at the provider": "Informar no provedor",
@@ -343,7 +373,9 @@ export const catalogue: typeof es = {
   "It runs the action": "Executa a ação",
   "It starts the flow": "Inicia o fluxo",
   "It still needs legal review": "Ainda exige revisão jurídica",
+  "It will be removed.": "Esta ligação será removida.",
   "It will be stored as {0}.": "Será salvo como {0}.",
+  "It will lead to {0}.": "Passará a levar a {0}.",
   "It writes from your articles, and can be wrong": "Redige com base nos seus artigos e pode errar",
   "Its lists' names begin with": "Os nomes das listas começam com",
   "Its name and port, as your provider gives them.":
@@ -355,6 +387,7 @@ export const catalogue: typeof es = {
   "Keep as a draft": "Manter como rascunho",
   "Kept in git": "Mantido no git",
   Key: "Tecla",
+  "Key {0}": "Tecla {0}",
   Keys: "Teclas",
   Keywords: "Palavras-chave",
   "Kind of answer": "Tipo de resposta",
@@ -367,6 +400,8 @@ export const catalogue: typeof es = {
   Leave: "Ausências",
   Left: "Esquerda",
   Limits: "Limites",
+  "Listen to the call": "Ouvir a chamada",
+  "Long call": "Chamada longa",
   "Longest silence (seconds)": "Silêncio máximo (segundos)",
   "Longest wait (seconds)": "Espera máxima (segundos)",
   "Look up the caller at": "Consultar o chamador em",
@@ -378,6 +413,7 @@ export const catalogue: typeof es = {
   Mailbox: "Caixa de e-mail",
   "Mailbox for invitations and password resets":
     "Caixa de e-mail para convites e redefinições de senha",
+  "Mailbox for notifications and reports": "Caixa de e-mail para notificações e relatórios",
   "Mailbox for unseen replies": "Caixa de e-mail para respostas não vistas",
   "Make a backup": "Faça um backup",
   "Make a test call": "Fazer chamada de teste",
@@ -392,6 +428,7 @@ export const catalogue: typeof es = {
   Message: "Mensagem",
   "Message for abandoned and agentless calls": "Mensagem para chamadas abandonadas e sem agente",
   "Message to the customer (optional)": "Mensagem ao cliente (opcional)",
+  Messengers: "Apps de mensagens",
   "Meta has approved the tag HUMAN_AGENT": "A Meta aprovou a tag HUMAN_AGENT",
   Method: "Método",
   "Microsoft 365 and Gmail need it in place of a password.":
@@ -416,6 +453,7 @@ export const catalogue: typeof es = {
   "Most records that a user may see in an hour":
     "Máximo de registros que um usuário pode ver por hora",
   "Most uploads a day (MiB)": "Máximo de uploads por dia (MiB)",
+  "Most urgent first": "Mais urgentes primeiro",
   "Move {0} up": "Mover {0} para cima",
   "Names of the digits, from zero": "Nomes dos dígitos, a partir de zero",
   "National do-not-call registry": "Cadastro nacional Não Perturbe",
@@ -429,9 +467,12 @@ export const catalogue: typeof es = {
   "New menu in two languages": "Novo menu em dois idiomas",
   "New opening hours": "Novo horário de atendimento",
   "New queue": "Nova fila",
+  "New skill": "Nova habilidade",
   "New step": "Nova etapa",
   No: "Não",
+  "No agent for {0}": "Nenhum agente para {0}",
   "No agent has its skills.": "Nenhum agente tem as habilidades exigidas.",
+  "No available agent can take them.": "Nenhum agente disponível pode atendê-los.",
   "No customer sees this, and no connector is called.":
     "Nenhum cliente vê isto, e nenhum conector é acionado.",
   "No draft has been published yet": "Nenhum rascunho foi publicado ainda",
@@ -443,6 +484,8 @@ export const catalogue: typeof es = {
     "Ninguém pode atender. Atribua as habilidades a um agente ou exija menos.",
   "Not used": "Não usado",
   "Nothing has been changed yet": "Nada foi alterado ainda",
+  "Nothing uses these hours yet, so they have no effect.":
+    "Nada usa este horário ainda, por isso ele não tem efeito.",
   "Nothing was recorded. Check the microphone.": "Nada foi gravado. Verifique o microfone.",
   "Numbers of emergency services": "Números de serviços de emergência",
   "Numbers to ring": "Números a chamar",
@@ -457,6 +500,7 @@ export const catalogue: typeof es = {
   "On calls (seconds)": "Em chamadas (segundos)",
   "On in {0} channels": "Ligado em {0} {0, plural, one {canal} many {canais} other {canais}}",
   "On in: {0}": "Ligado em: {0}",
+  "On target": "Na meta",
   "One row for each item of": "Uma linha para cada item de",
   "Only an administrator can see and publish this.":
     "Só um administrador pode ver e publicar isto.",
@@ -471,10 +515,12 @@ export const catalogue: typeof es = {
   "Only while the queue is open": "Somente enquanto a fila estiver aberta",
   "Open a new case": "Abrir novo caso",
   "Open now": "Aberto agora",
+  "Open the report": "Abrir o relatório",
   "Order tracking": "Rastreamento de pedidos",
   "Otherwise a caller who chose German needs an agent with the skill lang.de.":
     "Caso contrário, quem escolheu alemão precisa de um agente com a habilidade lang.de.",
   Outcomes: "Tabulações",
+  "Outcomes of conversations": "Tabulações de conversas",
   "Outgoing server (SMTP)": "Servidor de saída (SMTP)",
   "Outside of desk": "Fora do desk",
   "Overdue case": "Caso em atraso",
@@ -484,6 +530,7 @@ export const catalogue: typeof es = {
   "Pause before the next attempt (minutes)": "Pausa antes da próxima tentativa (minutos)",
   "Pause this rule": "Pausar esta regra",
   Paused: "Pausada",
+  "Pending or snoozed: {0}": "Pendentes ou adiadas: {0}",
   "Phone menu": "Menu de URA",
   "Phone number ID": "ID do número de telefone",
   "Phone numbers": "Números de telefone",
@@ -518,11 +565,14 @@ export const catalogue: typeof es = {
   "Record the calls": "Gravar as chamadas",
   "Record your voice": "Gravar sua voz",
   "Recording. Speak now.": "Gravando. Fale agora.",
+  Redo: "Refazer",
   "Refresh token": "Token de atualização",
   Refund: "Reembolso",
   "Regression tests": "Testes de regressão",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "Remova os dados pessoais. A eliminação dos dados do cliente não alcança esta cópia.",
+  "Removes an empty entry.": "Remove uma entrada vazia.",
+  "Removes “{0}”.": "Remove “{0}”.",
   "Renew within (days)": "Renovar em até (dias)",
   Repair: "Conserto",
   Replies: "Respostas",
@@ -559,6 +609,7 @@ export const catalogue: typeof es = {
   "Route by subject": "Rotear por assunto",
   Routing: "Roteamento",
   Rows: "Linhas",
+  Rule: "Regra",
   Rules: "Regras",
   "Rules for campaigns": "Regras para campanhas",
   "Rules run in the order of their names, and start no other rules.":
@@ -582,6 +633,7 @@ export const catalogue: typeof es = {
   "Secret for members' tokens (optional)": "Segredo dos tokens de membros (opcional)",
   "Select a step to change it, or to add one after it.":
     "Selecione uma etapa para alterá-la ou adicionar outra depois dela.",
+  "Send an e-mail about unread notifications": "Enviar um e-mail sobre notificações não lidas",
   "Send the request to": "Enviar a solicitação para",
   "Send without logging in": "Enviar sem autenticação",
   "Sender's number": "Número do remetente",
@@ -589,10 +641,13 @@ export const catalogue: typeof es = {
   "Server that verifies senders": "Servidor que verifica os remetentes",
   "Service account": "Conta de serviço",
   "Service level (%)": "Nível de serviço (%)",
+  "Service level today, since {0}": "Nível de serviço hoje, desde {0}",
   "Set the language": "Definir o idioma",
   "Set up emergency calls": "Configure as chamadas de emergência",
   "Set variables": "Definir variáveis",
   "Set your opening hours": "Defina seu horário de atendimento",
+  "Sets it to “{0}”.": "Define como “{0}”.",
+  "Show as TOML": "Mostrar como TOML",
   "Show it in the navigation": "Mostrar na navegação",
   "Show the answers": "Mostrar respostas",
   "Show the exact values. The customer answers yes or no.":
@@ -603,6 +658,7 @@ export const catalogue: typeof es = {
   "Signing secret": "Segredo de assinatura",
   Silence: "Silêncio",
   "Simulated. A test reaches no connector.": "Simulado. Um teste não aciona nenhum conector.",
+  "Since {0}": "Desde {0}",
   Skipped: "Ignorado",
   "Somebody else has changed this meanwhile.": "Outra pessoa alterou isto nesse meio-tempo.",
   "Somebody else has deleted this meanwhile.": "Outra pessoa excluiu isto nesse meio-tempo.",
@@ -616,12 +672,15 @@ export const catalogue: typeof es = {
   "Start a calling campaign": "Inicie uma campanha de ligações",
   "Start again": "Recomeçar",
   "Start this flow": "Iniciar este fluxo",
+  "Starting at {0}: {1}": "Começam às {0}: {1}",
   "Starting the tests…": "Iniciando os testes…",
   "Starts {0}": "Inicia {0}",
   Steps: "Etapas",
   Subscription: "Assinatura de plano",
   "Survey or voice app": "Pesquisa ou app de voz",
   "Talking over the customer": "Falar por cima do cliente",
+  "Target: {0} in {1}": "Meta: {0} em {1}",
+  "Targets and alerts": "Metas e alertas",
   Teams: "Equipes",
   Templates: "Modelos",
   "Test and publish it": "Testar e publicar",
@@ -656,10 +715,17 @@ export const catalogue: typeof es = {
   "The file is larger than 32 MB.": "O arquivo tem mais de 32 MB.",
   "The first entry that matches a day applies.": "Vale o primeiro item que corresponder ao dia.",
   "The first whose condition holds is taken.": "Vale a primeira cuja condição for atendida.",
+  "The last hour is below target, with at least (customers)":
+    "A última hora está abaixo da meta, com pelo menos (clientes)",
   "The last run has failed: {0}": "A última execução falhou: {0}",
   "The preview appears when the hours are complete.":
     "A prévia aparece quando o horário estiver completo.",
+  "The prompt of {0} may still offer it: “{1}”": "A locução de {0} talvez ainda a ofereça: “{1}”",
   "The sender is one of": "O remetente é um destes",
+  "The service level through the day, with the target as a dashed line":
+    "O nível de serviço ao longo do dia, com a meta como linha tracejada",
+  "The share of customers to answer in time. An empty field stands for {0}, the goal in Workforce.":
+    "A parcela de clientes a atender no prazo. Um campo vazio equivale a {0}, a meta do Planejamento.",
   "The sound file cannot be loaded.": "Não é possível carregar o arquivo de som.",
   "The subject has one of": "O assunto contém um destes",
   "The subject or the message has one of": "O assunto ou a mensagem contém um destes",
@@ -670,11 +736,14 @@ export const catalogue: typeof es = {
     "Os testes são executados antes da publicação dos rascunhos.",
   "The text is spoken only if the audio file cannot be played.":
     "O texto só é falado se o arquivo de áudio não puder ser reproduzido.",
+  "The time is a queue's answer target for calls, and otherwise a channel's reply target. An administrator sets them.":
+    "O tempo é a meta de atendimento da fila para chamadas e, nos demais casos, a meta de resposta do canal. Um administrador as define.",
   "The words must match as a whole, so also add forms such as the plural.":
     "As palavras devem coincidir por inteiro, então adicione também formas como o plural.",
   "Their Reply-To names the customer.": "O Reply-To deles indica o cliente.",
   Then: "Então",
   "Then go to": "Depois, ir para",
+  "There are no alerts": "Não há alertas",
   "There are no drafts": "Não há rascunhos",
   "There are no numbers yet": "Ainda não há números",
   "There are no phone menus": "Não há menus de URA",
@@ -684,8 +753,14 @@ export const catalogue: typeof es = {
   "There are no tests": "Não há testes",
   "There is no difference.": "Não há diferença.",
   "These changes become drafts again: {0}": "Estas alterações voltam a ser rascunhos: {0}",
+  "These hours are an example. Visitors see those of the queue.":
+    "Este horário é um exemplo. Os visitantes veem o da fila.",
   "These numbers or prefixes are never screened.":
     "Estes números ou prefixos nunca passam pela triagem.",
+  "These queues are always open, for calls and for chats. Choose those that should follow the hours.":
+    "Estas filas estão sempre abertas, para chamadas e para chats. Escolha as que devem seguir o horário.",
+  "These queues do not use these hours, and stay open as usual: {0}":
+    "Estas filas não usam este horário e continuam abertas como de costume: {0}",
   "They are not saved yet. A draft stays in this browser, without its secrets.":
     "Elas ainda não foram salvas. Um rascunho fica neste navegador, sem os segredos.",
   "They multiply the forecast.": "Multiplicam a previsão.",
@@ -698,6 +773,7 @@ export const catalogue: typeof es = {
   "This is kept in git, in the set {0}. Your operator can change it there, or release it.":
     "Isto é mantido no git, no conjunto {0}. O operador do sistema pode alterá-lo lá ou liberá-lo.",
   "This is required.": "Campo obrigatório.",
+  "This was deleted. Save it to restore it.": "Isto foi excluído. Salve para restaurar.",
   Threshold: "Limiar",
   "Thresholds of the search by meaning": "Limiares da busca por significado",
   "Thresholds of the search by words": "Limiares da busca por palavras",
@@ -707,6 +783,8 @@ export const catalogue: typeof es = {
     "Para reabrir antes, remova este item dos feriados.",
   "Token URL": "URL do token",
   "Token of the bot": "Token do bot",
+  "Too many are waiting": "Há muitos aguardando",
+  "Too many wait in a queue (customers)": "Muitos aguardam em uma fila (clientes)",
   Totals: "Totais",
   "Transcribe what callers say while they wait":
     "Transcrever o que os chamadores dizem enquanto aguardam",
@@ -730,6 +808,7 @@ export const catalogue: typeof es = {
   "Use the default": "Usar o padrão",
   "Use their version": "Usar a outra versão",
   Used: "Usado",
+  "Used by": "Usado por",
   "User name": "Nome de usuário",
   "User name and password": "Nome de usuário e senha",
   "User that a service account acts for": "Usuário em nome de quem a conta de serviço atua",
@@ -738,11 +817,16 @@ export const catalogue: typeof es = {
   Versions: "Versões",
   Video: "Vídeo",
   "View all": "Ver tudo",
+  "View all {0}": "Ver todos ({0})",
+  "View fewer": "Ver menos",
+  "View who is waiting": "Ver quem aguarda",
   Visitors: "Visitantes",
   "Visitors who leave get no reply. Add a mailbox, and choose it under Visitors.":
     "Visitantes que saem ficam sem resposta. Adicione uma caixa de e-mail e escolha-a em Visitantes.",
   Vocabulary: "Vocabulário",
   "Wait for the last agent (seconds)": "Aguardar o último agente (segundos)",
+  "Waiting in {0}: {1}.": "Aguardando em {0}: {1}.",
+  "Web chat": "Chat na web",
   Website: "Site",
   Websites: "Sites",
   "Weekly hours": "Horário semanal",
@@ -765,6 +849,8 @@ export const catalogue: typeof es = {
   "Where rejected callers can complain": "Onde chamadores rejeitados podem reclamar",
   "Where the other side keeps data, such as eu.":
     "Onde a outra parte guarda os dados, como eu (União Europeia).",
+  "While closed": "Fechado",
+  "While open": "Aberto",
   "While the caller waits": "Enquanto o chamador aguarda",
   "While waiting": "Durante a espera",
   "While waiting, repeat": "Durante a espera, repetir",
@@ -776,6 +862,10 @@ export const catalogue: typeof es = {
   "Whom to call, and when": "Para quem ligar e quando",
   "With it, the templates are read from WhatsApp.": "Com ele, os modelos são lidos do WhatsApp.",
   "Within (seconds)": "Em até (segundos)",
+  "Without a choice, it is the one for invitations, or else the first by name.":
+    "Sem escolha, vale a dos convites ou, na falta dela, a primeira por nome.",
+  "Without any, conversations have the outcomes of calls.":
+    "Se não houver nenhuma, valem as das chamadas.",
   Word: "Palavra",
   Words: "Palavras",
   "Words for a change": "Palavras para uma alteração",
@@ -803,6 +893,8 @@ export const catalogue: typeof es = {
   "You are always open": "Seu atendimento está sempre aberto",
   "You begin with one. Add another for each team, such as sales or billing.":
     "Você começa com uma. Adicione outra para cada equipe, como vendas ou financeiro.",
+  "Your company's name. It heads the widget and the help centre.":
+    "O nome da sua empresa. Aparece no topo do widget e da central de ajuda.",
   "Your input is still here. Saving it would make these changes to their version:":
     "O que você digitou ainda está aqui. Salvar faria estas alterações na outra versão:",
   "Your numbers that nobody has a reason to call.":
@@ -826,14 +918,20 @@ export const catalogue: typeof es = {
   "Zoom out": "Reduzir",
   "{0} (does not exist)": "{0} (não existe)",
   "{0} did not say": "{0} sem confirmação",
+  "{0} has talked for {1}.": "{0} está falando há {1}.",
+  "{0} in {1} since {2}.": "{0} em {1} desde {2}.",
+  "{0} in {1}: the longest wait is {2}.": "{0} em {1}: a espera mais longa é de {2}.",
   "{0} left without an answer": "{0} de desistência sem resposta",
+  "{0} longest": "máx. {0}",
   "{0} of {1} done": "Concluídos: {0} de {1}",
   "{0} of {1} have run": "Executados: {0} de {1}",
+  "{0} of {1} on the roster are logged in": "Conectados: {0} de {1} na escala",
   "{0} of {1} passed at {2}": "Aprovados: {0} de {1} ({2})",
   "{0} the week before": "{0} na semana anterior",
   "{0}, from": "{0}, de",
   "{0}, now leads to {1}": "{0}, agora leva a {1}",
   "{0}, until": "{0}, até",
+  "{0}: below target": "{0}: abaixo da meta",
   "“{0}” is the name of a queue. Check that it suits this language.":
     "“{0}” é o nome de uma fila. Verifique se ele é adequado a este idioma.",
 };

@@ -7,6 +7,8 @@ export const catalogue: Catalogue = {
   "90% within {0}": "90 % innerhalb von {0}",
   "A call was connected late. For five minutes, each call has a free agent.":
     "Ein Anruf wurde verspätet verbunden. Fünf Minuten lang steht für jeden Anruf ein freier Agent bereit.",
+  "A caller who is transferred to a queue waits again, but not after a warm transfer. The service level and the abandon rate count waits.":
+    "Wer in eine Warteschlange weitergeleitet wird, wartet erneut, nicht aber bei einer Übergabe nach Rückfrage. Servicelevel und Abbruchquote zählen Wartevorgänge.",
   "A campaign calls a list of leads, within their hours and for your agents.":
     "Eine Kampagne ruft für Ihre Agenten eine Liste von Leads zu deren Anrufzeiten an.",
   "A cap or a trunk's limit is reached.":
@@ -50,6 +52,7 @@ export const catalogue: Catalogue = {
   Accept: "Annehmen",
   Account: "Konto",
   Action: "Aktion",
+  Actions: "Aktionen",
   Actual: "Ist",
   Add: "Hinzufügen",
   "Add a field": "Feld hinzufügen",
@@ -67,6 +70,7 @@ export const catalogue: Catalogue = {
   Adherence: "Plantreue",
   Administer: "Verwaltung",
   Administrator: "Administrator",
+  "After hours": "Außerhalb der Öffnungszeiten",
   "After {0} in the queue {1}": "Nach {0} in der Warteschlange {1}",
   Agent: "Agent",
   "Agent hours": "Agentenstunden",
@@ -77,6 +81,8 @@ export const catalogue: Catalogue = {
   "Agents at the peak": "Agenten zur Spitzenzeit",
   "Agents insert articles and saved replies, and the bot answers from them.":
     "Agenten fügen Artikel und Textbausteine ein, und der Bot antwortet daraus.",
+  "Agents insert it into their messages.": "Agenten fügen ihn in ihre Nachrichten ein.",
+  Alerts: "Warnungen",
   All: "Alle",
   "All agents": "Alle Agenten",
   "All channels": "Alle Kanäle",
@@ -103,10 +109,12 @@ export const catalogue: Catalogue = {
   "Another agent has this conversation.": "Ein anderer Agent bearbeitet diese Konversation.",
   "Another contact has this number. Merge the two instead.":
     "Ein anderer Kontakt hat diese Nummer. Führen Sie die beiden stattdessen zusammen.",
+  "Another language…": "Andere Sprache…",
   "Another participant": "Weiterer Teilnehmer",
   Answer: "Annehmen",
   "Answer time": "Annahmezeit",
   Answered: "Beantwortet",
+  "Answered after a transfer": "Nach Weiterleitung angenommen",
   "Answering machine": "Anrufbeantworter",
   "Any channel": "Kanal: alle",
   "Any deadline": "Frist: alle",
@@ -162,8 +170,6 @@ export const catalogue: Catalogue = {
   "Business hours": "Geschäftszeiten",
   Busy: "Besetzt",
   "By day": "Nach Tag",
-  "Calls per minute for now: {0}. Leads lose no attempt.":
-    "Anrufe pro Minute vorerst: {0}. Das kostet keinen Versuch.",
   "CSV or Excel file": "CSV- oder Excel-Datei",
   Call: "Anruf",
   "Call a number": "Nummer anrufen",
@@ -187,20 +193,25 @@ export const catalogue: Catalogue = {
   Caller: "Anrufer",
   "Caller ID": "Anruferkennung",
   "Caller ID check": "Prüfung der Anruferkennung",
-  Callers: "Anrufer",
   Calling: "Ruft an",
   "Calling {0}": "{0} wird angerufen",
   Calls: "Anrufe",
   "Calls and chats are offered at the top of the page. E-mail appears in Mine.":
     "Anrufe und Chats werden oben auf der Seite angeboten. E-Mails erscheinen unter „Meine“.",
   "Calls at a time": "Gleichzeitige Anrufe",
+  "Calls do not ring while you have a chat.":
+    "Solange Sie einen Chat haben, klingeln keine Anrufe.",
+  "Calls do not ring while you have an open e-mail.":
+    "Solange Sie eine offene E-Mail haben, klingeln keine Anrufe.",
   "Calls go on without it.": "Anrufe laufen trotzdem weiter.",
   "Calls of agents, call-backs and campaigns that the customer answered.":
     "Anrufe von Agenten, Rückrufe und Kampagnenanrufe, die der Kunde angenommen hat.",
+  "Calls off": "Anrufe aus",
+  "Calls on": "Anrufe an",
+  "Calls per minute for now: {0}. Leads lose no attempt.":
+    "Anrufe pro Minute vorerst: {0}. Das kostet keinen Versuch.",
   "Calls that did not reach your phone: {0}. Check your network, and close programs that keep this computer busy.":
     "Anrufe, die Ihr Telefon nicht erreicht haben: {0}. Prüfen Sie Ihr Netzwerk und schließen Sie Programme, die diesen Computer auslasten.",
-  "Calls that entered an open queue, each counted once.":
-    "Anrufe, die in eine geöffnete Warteschlange kamen, jeweils einmal gezählt.",
   "Calls today": "Anrufe heute",
   Campaigns: "Kampagnen",
   Cancel: "Abbrechen",
@@ -222,8 +233,13 @@ export const catalogue: Catalogue = {
   "Chat, messengers and voicemail": "Chat, Messenger und Sprachnachrichten",
   Chats: "Chats",
   "Chats at a time": "Gleichzeitige Chats",
+  "Chats off": "Chats aus",
   Check: "Prüfung",
   "Check again": "Erneut prüfen",
+  "Choose Available to get offers again.":
+    "Wählen Sie „Verfügbar“, um wieder Angebote zu erhalten.",
+  "Choose a channel and filters under Reports, and click Save report.":
+    "Wählen Sie unter „Berichte“ Kanal und Filter, und klicken Sie auf „Bericht speichern“.",
   "Choose a conversation": "Wählen Sie eine Konversation",
   "Choose a day to change its shift or leave.":
     "Wählen Sie einen Tag, um Schicht oder Urlaub zu ändern.",
@@ -288,6 +304,7 @@ export const catalogue: Catalogue = {
   "Current password": "Aktuelles Passwort",
   Customer: "Kunde",
   "Customer and details": "Kunde und Details",
+  Daily: "Täglich",
   Dark: "Dunkel",
   Date: "Datum",
   "Date and time": "Datum und Uhrzeit",
@@ -298,6 +315,7 @@ export const catalogue: Catalogue = {
   "Declined or withdrawn": "Verweigert oder widerrufen",
   Delete: "Löschen",
   "Delete history": "Verlauf löschen",
+  "Delete the report {0} for all supervisors?": "Den Bericht {0} für alle Supervisoren löschen?",
   "Delete the view {0}? Its conversations stay.":
     "Ansicht {0} löschen? Ihre Konversationen bleiben erhalten.",
   Deleted: "Gelöscht",
@@ -338,6 +356,8 @@ export const catalogue: Catalogue = {
   "E-mail addresses": "E-Mail-Adressen",
   "E-mails": "E-Mails",
   "E-mails at a time": "Gleichzeitige E-Mails",
+  "Each call is in one row. A transferred call counts where it was first answered.":
+    "Jeder Anruf steht in einer Zeile. Ein weitergeleiteter zählt dort, wo er zuerst angenommen wurde.",
   "Each caller becomes a contact. You can also import them.":
     "Jeder Anrufer wird zum Kontakt. Sie können Kontakte auch importieren.",
   "Each row has the start of an hour or half hour, and the calls that were offered.":
@@ -359,10 +379,11 @@ export const catalogue: Catalogue = {
   "Edit the user": "Benutzer bearbeiten",
   "Edit the view": "Ansicht bearbeiten",
   Edited: "Bearbeitet",
-  Enabled: "Aktiviert",
-  Encoding: "Zeichenkodierung",
+  "Emergency calls and other direct calls": "Notrufe und andere Direktgespräche",
   "Emergency calls are not set up. Use another phone, and tell your administrator.":
     "Notrufe sind nicht eingerichtet. Verwenden Sie ein anderes Telefon und informieren Sie Ihren Administrator.",
+  Enabled: "Aktiviert",
+  Encoding: "Zeichenkodierung",
   "End all sessions": "Alle Sitzungen beenden",
   "End call": "Auflegen",
   "End call and dial {0}": "Auflegen und {0} anrufen",
@@ -370,6 +391,7 @@ export const catalogue: Catalogue = {
   "End the session": "Sitzung beenden",
   "End unknown": "Ende unbekannt",
   Ended: "Beendet",
+  "Ended in the menu": "Im Menü beendet",
   "Enter the current code of your authenticator app.":
     "Geben Sie den aktuellen Code Ihrer Authenticator-App ein.",
   "Entered no queue": "In keiner Warteschlange",
@@ -378,6 +400,8 @@ export const catalogue: Catalogue = {
   Erasures: "Datenlöschungen",
   "Erlang A, with a patience of {0}": "Erlang A, mit einer Wartetoleranz von {0}",
   Error: "Fehler",
+  "Every call once, also after hours and if it ended in the menu.":
+    "Jeder Anruf einmal, auch außerhalb der Öffnungszeiten und wenn er im Menü endete.",
   Evidence: "Beleg",
   Expires: "Läuft ab",
   Export: "Exportieren",
@@ -389,6 +413,7 @@ export const catalogue: Catalogue = {
   File: "Datei",
   Filters: "Filter",
   "Finish your call first.": "Beenden Sie zuerst Ihren Anruf.",
+  "Finish your own call first.": "Beenden Sie zuerst Ihren eigenen Anruf.",
   Finished: "Abgeschlossen",
   "First name": "Vorname",
   "First numbers": "Erste Nummern",
@@ -397,19 +422,25 @@ export const catalogue: Catalogue = {
     "Anteil fristgerechter Erstantworten an den beantworteten, abgebrochenen oder überfälligen Konversationen.",
   "First values": "Erste Werte",
   "First version": "Erste Version",
+  "First-contact resolution": "Erstlösungsquote",
   Flow: "Flow",
   Flows: "Flows",
+  "Follow-up": "Fortsetzung",
   "For customers and the bot": "Für Kunden und den Bot",
   "For example: {0}": "Zum Beispiel: {0}",
+  "For its address. If you leave it empty, it is made from the title.":
+    "Für die Adresse. Bleibt er leer, wird er aus dem Titel gebildet.",
   "Forbidden phrases": "Verbotene Formulierungen",
   Forecast: "Prognose",
   "Forecast error": "Prognosefehler",
   "Forgot your password?": "Passwort vergessen?",
   Form: "Formular",
   Formatting: "Formatierung",
+  "Former recipient": "Ehemaliger Empfänger",
   Forward: "Weiterleiten",
   "Forward this message": "Diese Nachricht weiterleiten",
   Forwarded: "Weitergeleitet",
+  "Forwarded to a number": "An eine Nummer weitergeleitet",
   "Free agents": "Freie Agenten",
   From: "Von",
   "From an ad": "Über eine Anzeige",
@@ -466,8 +497,12 @@ export const catalogue: Catalogue = {
   "In three hours": "In drei Stunden",
   "In time": "Fristgerecht",
   Inbox: "Posteingang",
+  Incoming: "Eingehend",
+  "Incoming also counts calls that reached no queue, short abandons, and conversations without a reply. A voicemail is also among the calls.":
+    "„Eingehend“ zählt auch Anrufe, die keine Warteschlange erreichten, Kurzabbrüche und Gespräche ohne Antwort. Eine Voicemail zählt auch bei den Anrufen.",
   "Incoming call": "Eingehender Anruf",
   "Incoming call from {0}": "Eingehender Anruf von {0}",
+  "Incoming calls": "Eingehende Anrufe",
   Incomplete: "Unvollständig",
   "Incomplete transcript": "Unvollständiges Transkript",
   "Incomplete, so its campaigns do not dial":
@@ -482,12 +517,18 @@ export const catalogue: Catalogue = {
   "It asks for replies at {0}, who gets one only if you add that address.":
     "Antworten werden an {0} erbeten, gehen aber nur dorthin, wenn Sie diese Adresse hinzufügen.",
   "It continues the conversation #{0}.": "Sie setzt die Konversation #{0} fort.",
+  "It disappears from the visitor's chat, and stays here as a note. The visitor may already have read it, or received it by e-mail.":
+    "Sie verschwindet aus dem Chat des Besuchers und bleibt hier als Notiz. Der Besucher kann sie schon gelesen oder per E-Mail erhalten haben.",
   "It has a draft, which customers do not see yet.":
     "Es gibt einen Entwurf, den Kunden noch nicht sehen.",
+  "It has changed since, and stays as it is.":
+    "Sie wurde seitdem geändert und bleibt, wie sie ist.",
   "It is being sent to {0}.": "Wird an {0} gesendet.",
   "It is sent in {0}.": "Wird auf {0} gesendet.",
   "It keeps its owner, and returns at once if the customer writes.":
     "Sie behält ihren Bearbeiter und kehrt sofort zurück, wenn der Kunde schreibt.",
+  "It keeps the page's channel, filters and grouping. All supervisors see it.":
+    "Er übernimmt Kanal, Filter und Gruppierung der Seite. Alle Supervisoren sehen ihn.",
   "It returned to the queue, because its owner ({0}) was away.":
     "Zurück in der Warteschlange, weil der Bearbeiter ({0}) abwesend war.",
   "It was opened because a message was not delivered.":
@@ -516,14 +557,17 @@ export const catalogue: Catalogue = {
     "Sprachen sind Skills wie lang.de. Eine Änderung erreicht angemeldete Agenten innerhalb von fünf Minuten.",
   "Last active": "Zuletzt aktiv",
   "Last agent": "Letzter Agent",
+  "Last day": "Letzter Tag",
   "Last e-mail: {0}": "Letzte E-Mail: {0}",
   "Last message": "Letzte Nachricht",
   "Last name": "Nachname",
+  "Last result": "Letztes Ergebnis",
   "Last used": "Zuletzt verwendet",
   Late: "Verspätet",
   "Late by {0}": "Um {0} verspätet",
   Later: "Später",
   Leads: "Leads",
+  "Leave call": "Anruf verlassen",
   "Leave it empty to keep the stored one.": "Leer lassen, um den gespeicherten Wert zu behalten.",
   "Leave the text field, or clear the selection": "Textfeld verlassen oder Auswahl aufheben",
   "Leave them out": "Auslassen",
@@ -562,7 +606,6 @@ export const catalogue: Catalogue = {
   "Login link": "Anmeldelink",
   "Longest silence": "Längste Stille",
   "Longest wait": "Längste Wartezeit",
-  "Longest: {0}": "Längste: {0}",
   Low: "Niedrig",
   "Machine translation": "Maschinelle Übersetzung",
   "Machine translation makes mistakes. Confirm names and amounts.":
@@ -570,6 +613,7 @@ export const catalogue: Catalogue = {
   "Mail from a known address used to create a second contact. Undo a merge if these are two people.":
     "E-Mails von einer bekannten Adresse legten früher einen zweiten Kontakt an. Machen Sie die Zusammenführung rückgängig, wenn es zwei Personen sind.",
   "Make an exception": "Ausnahme machen",
+  "Make it a note": "Zur Notiz machen",
   "Many short calls": "Viele kurze Anrufe",
   "Mark all as read": "Alle als gelesen markieren",
   "Mark as a duplicate": "Als Duplikat markieren",
@@ -612,6 +656,8 @@ export const catalogue: Catalogue = {
   Mode: "Modus",
   "Model-scored": "Per Modell ausgewertet",
   "Monitor {0}": "{0} überwachen",
+  Monitoring: "Überwachung",
+  Monthly: "Monatlich",
   "More actions": "Weitere Aktionen",
   "More callers are waiting.": "Weitere Anrufer warten.",
   "More ways to send": "Weitere Sendeoptionen",
@@ -647,6 +693,7 @@ export const catalogue: Catalogue = {
   "Next lead of {0}": "Nächster Lead von {0}",
   "Next response": "Folgeantwort",
   "Next week": "Nächste Woche",
+  "Next: {0}": "Nächster Versand: {0}",
   "No agent fits": "Kein passender Agent",
   "No agent has had this part of the call, so it has no outcome.":
     "Diesen Teil des Anrufs hat kein Agent bearbeitet, daher hat er keinen Abschlusscode.",
@@ -688,6 +735,7 @@ export const catalogue: Catalogue = {
   "Nobody has mentioned you": "Niemand hat Sie erwähnt",
   "Nobody has rated a conversation in this period":
     "In diesem Zeitraum hat niemand eine Konversation bewertet",
+  "Nobody hears you": "Niemand hört Sie",
   "Nobody is late": "Niemand ist verspätet",
   "Nobody is waiting": "Niemand wartet",
   "Nobody was rostered or has worked": "Niemand war eingeplant oder hat gearbeitet",
@@ -705,10 +753,13 @@ export const catalogue: Catalogue = {
   "Not dialling": "Wählt nicht",
   "Not found": "Nicht gefunden",
   "Not heard in this call: {0}": "In diesem Anruf nicht gehört: {0}",
+  "Not in queues": "In keiner Warteschlange",
   "Not included": "Nicht enthalten",
   "Not saved yet": "Noch nicht gespeichert",
   "Not saved yet, because desk does not respond. This tab keeps the note, and tries again.":
     "Noch nicht gespeichert, weil desk nicht antwortet. Dieser Tab behält die Notiz und versucht es erneut.",
+  "Not sent": "Nicht gesendet",
+  "Not sent to {0}": "Nicht gesendet an {0}",
   "Not sent, because a new message has just arrived. Read it, and then send your text again.":
     "Nicht gesendet, weil soeben eine neue Nachricht eingegangen ist. Lesen Sie sie und senden Sie Ihren Text dann erneut.",
   "Not the same": "Nicht identisch",
@@ -732,10 +783,9 @@ export const catalogue: Catalogue = {
   "Numbers that begin with neither + nor 0": "Nummern, die weder mit + noch mit 0 beginnen",
   OK: "OK",
   Occupancy: "Auslastung",
+  "Of these, after a transfer": "Davon nach Weiterleitung",
   Off: "Aus",
   Offered: "Eingegangen",
-  "Offered also counts conversations that still wait, or were resolved without a reply.":
-    "Als eingegangen zählen auch Konversationen, die noch warten oder ohne Antwort gelöst wurden.",
   "Offered to you": "Ihnen angeboten",
   "Offers and messages appear on the desktop while you are in another window.":
     "Angebote und Nachrichten erscheinen auf dem Desktop, während Sie in einem anderen Fenster sind.",
@@ -754,12 +804,16 @@ export const catalogue: Catalogue = {
   "On the block list": "Auf der Blockierliste",
   "On the website": "Auf der Website",
   "One has a legal hold.": "Für einen gilt eine Löschsperre.",
+  "Only on request": "Nur auf Anforderung",
   "Only one is a minor.": "Nur einer ist minderjährig.",
   "Only the bot": "Nur der Bot",
   "Only the name is the same.": "Nur der Name ist gleich.",
   "Only words were compared.": "Es wurden nur Wörter verglichen.",
+  "Only your team": "Nur Ihr Team",
+  "Only your team finds it.": "Nur Ihr Team findet ihn.",
   "Only your team sees this. Type @ to mention a colleague.":
     "Nur Ihr Team sieht dies. Mit @ erwähnen Sie einen Kollegen.",
+  "Only {0} hears you": "Nur {0} hört Sie",
   Open: "Geöffnet",
   "Open case": "Offen",
   "Open cases": "Offen",
@@ -796,10 +850,14 @@ export const catalogue: Catalogue = {
   Overview: "Übersicht",
   Owner: "Bearbeiter",
   Pages: "Seiten",
+  "Partly delivered": "Teilweise zugestellt",
   Passed: "Bestanden",
   Password: "Passwort",
   "Password and code": "Passwort und Code",
   "Pause recording": "Aufzeichnung pausieren",
+  "Pause transcript": "Transkript pausieren",
+  "Paused for a few seconds after a missed offer.":
+    "Einige Sekunden Pause nach einem verpassten Angebot.",
   "Peak time": "Spitzenzeit",
   Pending: "Ausstehend",
   "Perhaps not sent": "Eventuell nicht gesendet",
@@ -808,6 +866,7 @@ export const catalogue: Catalogue = {
   Phone: "Telefon",
   "Phone menus": "Sprachmenüs",
   "Phone unreachable": "Telefon nicht erreichbar",
+  "Pick up": "Heranholen",
   "Place a legal hold": "Löschsperre setzen",
   "Planned: {0}": "Geplant: {0}",
   "Play a sound for new messages and mentions":
@@ -821,8 +880,10 @@ export const catalogue: Catalogue = {
   "Preview dialling": "Vorschauwahl",
   Previous: "Zurück",
   "Previous conversation": "Vorherige Konversation",
+  "Previous month": "Voriger Monat",
   "Previous period": "Vorheriger Zeitraum",
   "Previous period: {0}": "Vorheriger Zeitraum: {0}",
+  "Previous week": "Vorige Woche",
   Priority: "Priorität",
   Privacy: "Datenschutz",
   "Privacy officer": "Datenschutzbeauftragter",
@@ -849,9 +910,13 @@ export const catalogue: Catalogue = {
   Reason: "Grund",
   Receipt: "Nachweis",
   "Recently active": "Kürzlich aktiv",
+  Recipients: "Empfänger",
+  "Recipients who may no longer read reports: {0}":
+    "Empfänger, die keine Berichte mehr lesen dürfen: {0}",
   Reconnecting: "Wird neu verbunden",
   Recording: "Aufzeichnung",
   "Recording notice": "Aufzeichnungshinweis",
+  "Recording paused": "Aufzeichnung pausiert",
   Recordings: "Aufzeichnungen",
   Redirected: "Umgeleitet",
   "Refusal of calls": "Widerspruch gegen Anrufe",
@@ -878,6 +943,8 @@ export const catalogue: Catalogue = {
   "Report caller": "Anrufer melden",
   "Reported by an agent": "Von einem Agenten gemeldet",
   Reports: "Berichte",
+  "Reports can be sent once an administrator has added an e-mail channel.":
+    "Berichte lassen sich senden, sobald ein Administrator einen E-Mail-Kanal angelegt hat.",
   "Requested by": "Angefordert von",
   "Required phrase": "Pflichtformulierung",
   "Resolution time": "Lösungszeit",
@@ -897,6 +964,7 @@ export const catalogue: Catalogue = {
   Results: "Ergebnisse",
   Resume: "Fortsetzen",
   "Resume recording": "Aufzeichnung fortsetzen",
+  "Resume transcript": "Transkript fortsetzen",
   Revoke: "Widerrufen",
   Ringer: "Klingelton",
   Ringing: "Klingelt",
@@ -913,7 +981,6 @@ export const catalogue: Catalogue = {
   "Rows that were left out: {0}.": "Ausgelassene Zeilen: {0}.",
   "Rule “{0}”": "Regel „{0}“",
   Running: "Läuft",
-  "Slowed down": "Verlangsamt",
   "SMS segments: {0}": "SMS-Segmente: {0}",
   Said: "Gesagt",
   Satisfaction: "Zufriedenheit",
@@ -924,9 +991,11 @@ export const catalogue: Catalogue = {
   "Save note": "Notiz speichern",
   "Save one to change its vocabulary, triggers and phrases.":
     "Speichern Sie eines, um Vokabular, Auslöser und Formulierungen zu ändern.",
+  "Save report": "Bericht speichern",
   "Saved replies": "Textbausteine",
   "Saved replies and articles": "Textbausteine und Artikel",
   "Saved reply": "Textbaustein",
+  "Saved reports": "Gespeicherte Berichte",
   "Saved views": "Gespeicherte Ansichten",
   "Saved.": "Gespeichert.",
   Saving: "Wird gespeichert",
@@ -966,20 +1035,25 @@ export const catalogue: Catalogue = {
   "Send and resolve": "Senden und lösen",
   "Send and snooze": "Senden und zurückstellen",
   "Send and wait for the customer": "Senden und auf Kunden warten",
+  "Send by e-mail": "Per E-Mail senden",
   "Send each new user a login link, unless you use single sign-on.":
     "Senden Sie jedem neuen Benutzer einen Anmeldelink, sofern Sie kein Single Sign-on nutzen.",
   "Send me a link": "Link anfordern",
+  "Send me an e-mail if they stay unread for ten minutes.":
+    "E-Mail senden, wenn sie zehn Minuten ungelesen bleiben.",
+  "Send now": "Jetzt senden",
   "Send this link to the user. It works once, within a day.":
     "Senden Sie diesen Link an den Benutzer. Er funktioniert einmal, innerhalb eines Tages.",
   Sender: "Absender",
   Sending: "Wird gesendet",
+  "Sending to {0}": "Wird an {0} gesendet",
   Sent: "Gesendet",
   "Sent through": "Gesendet über",
   "Sent to voicemail": "An Voicemail geleitet",
+  "Sent to {0}": "Gesendet an {0}",
   "Separate several with commas.": "Mehrere durch Kommas trennen.",
   "Service level": "Servicelevel",
   "Service level of all calls": "Servicelevel aller Anrufe",
-  "Service level of each hour": "Servicelevel pro Stunde",
   "Service level today": "Servicelevel heute",
   Sessions: "Sitzungen",
   "Set a password": "Passwort festlegen",
@@ -987,7 +1061,7 @@ export const catalogue: Catalogue = {
   Settings: "Einstellungen",
   "Several answers fitted, so the bot handed over.":
     "Mehrere Antworten passten, daher hat der Bot übergeben.",
-  "Share of offered": "Anteil am Eingang",
+  "Share of all calls": "Anteil an allen Anrufen",
   "Share with everybody": "Mit allen teilen",
   "Shared link": "Geteilter Link",
   Sheet: "Tabellenblatt",
@@ -995,6 +1069,8 @@ export const catalogue: Catalogue = {
   Shifts: "Schichten",
   "Shifts on these days are removed, unless they have begun.":
     "Schichten an diesen Tagen werden entfernt, sofern sie nicht begonnen haben.",
+  "Short abandons": "Kurzabbrüche",
+  "Short abandons, not counted: {0}": "Kurzabbrüche, nicht gezählt: {0}",
   "Show as text": "Als Text anzeigen",
   "Show more": "Mehr anzeigen",
   "Show quoted text": "Zitierten Text anzeigen",
@@ -1008,6 +1084,8 @@ export const catalogue: Catalogue = {
   Skills: "Skills",
   "Skills, with levels from 1 to 100": "Skills, mit Stufen von 1 bis 100",
   Skip: "Überspringen",
+  "Skipped after a restore": "Nach einer Wiederherstellung übersprungen",
+  "Slowed down": "Verlangsamt",
   Snooze: "Zurückstellen",
   Snoozed: "Zurückgestellt",
   "Snoozed conversation": "Zurückgestellt",
@@ -1024,6 +1102,8 @@ export const catalogue: Catalogue = {
   Speaking: "Spricht",
   Start: "Starten",
   "Start taking calls": "Anrufannahme starten",
+  "Start taking calls and messages": "Anrufe und Nachrichten annehmen",
+  "Start taking messages": "Nachrichten annehmen",
   Status: "Status",
   "Status of {0}": "Status von {0}",
   "Still away. Due at {0}.": "Noch abwesend. Erwartet um {0}.",
@@ -1031,6 +1111,7 @@ export const catalogue: Catalogue = {
   Stop: "Stoppen",
   "Stop monitoring": "Überwachung beenden",
   Stopped: "Gestoppt",
+  "Stopped by screening": "Vom Anruffilter gestoppt",
   Subject: "Betreff",
   "Subject of an e-mail": "Betreff einer E-Mail",
   Suggestions: "Vorschläge",
@@ -1059,12 +1140,17 @@ export const catalogue: Catalogue = {
     "Die Audioverbindung ist fehlgeschlagen. Prüfen Sie, ob die Firewall die Medienports zulässt.",
   "The bot did not understand twice, and handed over.":
     "Der Bot hat zweimal nicht verstanden und übergeben.",
+  "The bot may send it, and the help centre can show it.":
+    "Der Bot darf ihn senden, und das Hilfecenter kann ihn zeigen.",
   "The browser refused to copy": "Der Browser hat das Kopieren verweigert",
   "The built-in packs apply": "Es gelten die integrierten Pakete",
   "The call began at {0}.": "Der Anruf begann um {0}.",
   "The call ended at {0}.": "Der Anruf endete um {0}.",
   "The call failed": "Der Anruf ist fehlgeschlagen",
+  "The call is ringing elsewhere, or the agent cannot take it now.":
+    "Der Anruf klingelt woanders, oder der Agent kann ihn gerade nicht annehmen.",
   "The call to {0} could not be connected.": "Der Anruf an {0} konnte nicht verbunden werden.",
+  "The caller hears you": "Der Anrufer hört Sie",
   "The caller rated it {0} of 5.": "Der Anrufer hat mit {0} von 5 bewertet.",
   "The carrier cannot be reached.": "Der Carrier ist nicht erreichbar.",
   "The carrier refuses calls, perhaps because they come too fast.":
@@ -1134,16 +1220,18 @@ export const catalogue: Catalogue = {
     "Der Suchindex ist noch unvollständig, daher können Ergebnisse fehlen.",
   "The sender may be forged: this e-mail has failed its domain's check (DMARC).":
     "Der Absender könnte gefälscht sein: Diese E-Mail hat die Prüfung ihrer Domain (DMARC) nicht bestanden.",
-  "The share of offered calls answered within the target, without call-backs and hang-ups within 5 seconds.":
-    "Der Anteil eingegangener Anrufe, die in der Zielzeit angenommen wurden, ohne Rückrufe und Aufleger innerhalb von 5 Sekunden.",
+  "The share of first contacts that an agent answered, and after which the customer did not call or write again within 7 days. A contact is a first one if there was none in the 7 days before. The figure is final 7 days after the period.":
+    "Der Anteil der beantworteten Erstkontakte, nach denen der Kunde innerhalb von 7 Tagen weder erneut angerufen noch geschrieben hat. Ein Erstkontakt ist einer, dem 7 Tage lang keiner vorausging. Der Wert steht 7 Tage nach dem Zeitraum fest.",
   "The share of ratings that are 4 or 5 out of 5.":
     "Der Anteil der Bewertungen mit 4 oder 5 von 5.",
   "The share of the agents' available and busy time in which they were busy, on any channel.":
     "Der Anteil der verfügbaren und beschäftigten Zeit der Agenten, in dem sie auf einem beliebigen Kanal beschäftigt waren.",
-  "The share of the same calls in which the caller hung up while waiting.":
-    "Der Anteil derselben Anrufe, bei denen der Anrufer beim Warten aufgelegt hat.",
   "The share of the same conversations in which a web visitor left without a reply or an address.":
     "Der Anteil derselben Konversationen, die ein Website-Besucher ohne Antwort und ohne Adresse verlassen hat.",
+  "The share of the same waits in which the caller hung up.":
+    "Der Anteil derselben Wartevorgänge, in denen der Anrufer aufgelegt hat.",
+  "The share of the waits in a queue that were answered within the target. Call-backs and short abandons, which are hang-ups within 5 seconds, do not count.":
+    "Der Anteil der Wartevorgänge, die innerhalb der Zielzeit angenommen wurden. Rückrufe und Kurzabbrüche, also Auflegen innerhalb von 5 Sekunden, zählen nicht.",
   "The sheet has hidden rows or columns. Choose whether to import them.":
     "Das Tabellenblatt hat ausgeblendete Zeilen oder Spalten. Wählen Sie, ob sie importiert werden sollen.",
   "The six digits in your authenticator app.": "Die sechs Ziffern in Ihrer Authenticator-App.",
@@ -1157,6 +1245,7 @@ export const catalogue: Catalogue = {
     "Der Transfer an {0} ist fehlgeschlagen. Der Anrufer ist wieder in der Warteschlange.",
   "The view gets the filters and the order that the list has now.":
     "Die Ansicht übernimmt die aktuellen Filter und die Sortierung der Liste.",
+  "The visitor had read it.": "Der Besucher hatte sie gelesen.",
   "The visitor sees a reply only after coming back.":
     "Der Besucher sieht eine Antwort erst, wenn er zurückkehrt.",
   "The workbook has several sheets. Choose the one to import.":
@@ -1188,6 +1277,7 @@ export const catalogue: Catalogue = {
   "This browser": "Dieser Browser",
   "This browser plays only on the system's default device.":
     "Dieser Browser gibt Ton nur auf dem Standardgerät des Systems aus.",
+  "This caller is no longer waiting.": "Dieser Anrufer wartet nicht mehr.",
   "This contact has a legal hold.": "Für diesen Kontakt gilt eine Löschsperre.",
   "This could not be loaded": "Dies konnte nicht geladen werden",
   "This deletes one translation.": "Dies löscht eine Übersetzung.",
@@ -1200,6 +1290,7 @@ export const catalogue: Catalogue = {
   "This is your test call": "Dies ist Ihr Testanruf",
   "This link was already used, or has expired.":
     "Dieser Link wurde bereits verwendet oder ist abgelaufen.",
+  "This mentions {0}, but would go to the customer.": "Dies erwähnt {0}, ginge aber an den Kunden.",
   "This message cannot be shown completely.":
     "Diese Nachricht kann nicht vollständig angezeigt werden.",
   "This message was deleted.": "Diese Nachricht wurde gelöscht.",
@@ -1210,6 +1301,8 @@ export const catalogue: Catalogue = {
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":
     "Dieser Tab ist der Anrufer. Sie hören das Menü und warten dann in der Warteschlange. Wechseln Sie zum Tab des Arbeitsplatzes, starten Sie die Anrufannahme und nehmen Sie an.",
   "This was not transcribed.": "Dies wurde nicht transkribiert.",
+  "This works once your operator has upgraded all servers.":
+    "Das funktioniert, sobald Ihr Betreiber alle Server aktualisiert hat.",
   Time: "Zeit",
   "Time zone": "Zeitzone",
   Timeline: "Chronik",
@@ -1220,13 +1313,16 @@ export const catalogue: Catalogue = {
   "To a queue or a colleague": "An eine Warteschlange oder einen Kollegen",
   "To export or erase a person's data, open the contact.":
     "Öffnen Sie den Kontakt, um die Daten einer Person zu exportieren oder zu löschen.",
+  "To {0}": "An {0}",
   Today: "Heute",
   Tomorrow: "Morgen",
   "Too many attempts": "Zu viele Versuche",
   "Too many calls": "Zu viele Anrufe",
+  Total: "Gesamt",
   Transcript: "Transkript",
   "Transcript pending": "Transkript ausstehend",
   Transfer: "Transferieren",
+  "Transferred by {0}": "Transferiert von {0}",
   Transfers: "Transfers",
   "Transfers: {0}": "Transfers: {0}",
   Translate: "Übersetzen",
@@ -1248,11 +1344,14 @@ export const catalogue: Catalogue = {
     "Wählen Sie unter „Importieren als“ die Spalte für: {0}.",
   Undo: "Rückgängig",
   "Undo the merge": "Zusammenführung rückgängig machen",
+  "Undone: {0} of {1}": "Rückgängig gemacht: {0} von {1}",
   Unmute: "Mikrofon an",
   "Unread: {0}": "Ungelesen: {0}",
   "Unseen replies are sent by e-mail.": "Ungesehene Antworten werden per E-Mail gesendet.",
   Until: "Bis",
   "Until case #{0} is resolved": "Bis Fall #{0} gelöst ist",
+  "Until you finish the wrap-up.": "Bis Sie die Nachbearbeitung beenden.",
+  "Until your call ends.": "Bis Ihr Anruf endet.",
   "Update the view": "Ansicht aktualisieren",
   Updated: "Aktualisiert",
   "Upload a list": "Liste hochladen",
@@ -1270,6 +1369,7 @@ export const catalogue: Catalogue = {
   Visitor: "Besucher",
   "Visitor {0}": "Besucher {0}",
   Voicemail: "Voicemail",
+  "Voicemail in opening hours": "Voicemail während der Öffnungszeiten",
   "Volume in each half hour": "Aufkommen je halbe Stunde",
   Wait: "Wartezeit",
   "Wait for the customer": "Auf Kunden warten",
@@ -1280,17 +1380,20 @@ export const catalogue: Catalogue = {
   "Waiting customers": "Wartende Kunden",
   "Waiting for a call": "Warten auf einen Anruf",
   "Waiting for a case": "Wartet auf einen Fall",
+  "Waiting for a message": "Warten auf eine Nachricht",
   "Waiting for the customer": "Wartet auf Kunden",
   "Waiting for {0}": "Warten auf {0}",
   "Waiting in your queues": "Wartende in Ihren Warteschlangen",
-  "Waits in an open queue. A transferred call counts again.":
-    "Wartevorgänge in einer geöffneten Warteschlange. Ein transferierter Anruf zählt erneut.",
+  Waits: "Wartevorgänge",
+  "Waits in a queue": "Wartevorgänge in Warteschlangen",
+  "Warm transfer": "Übergabe nach Rückfrage",
   Warning: "Warnung",
   "Was asked to press a key": "Zum Tastendruck aufgefordert",
   "Was due {0}": "War fällig: {0}",
   "Web address of the header's file": "Webadresse der Datei in der Kopfzeile",
   Webhook: "Webhook",
   "Week of {0}": "Woche vom {0}",
+  Weekly: "Wöchentlich",
   Weight: "Gewichtung",
   "What these figures mean": "Was diese Kennzahlen bedeuten",
   "What to do": "Was zu tun ist",
@@ -1299,6 +1402,8 @@ export const catalogue: Catalogue = {
   Whisper: "Flüstern",
   "With the bot": "Beim Bot",
   "With translation, you speak": "Mit Übersetzung sprechen Sie",
+  "Withdraw this reply": "Diese Antwort zurückziehen",
+  "Withdrawn reply": "Zurückgezogene Antwort",
   "Within target": "Im Zielbereich",
   "Words, a name, a number or an e-mail address": "Wörter, Name, Nummer oder E-Mail-Adresse",
   "Worked in shifts": "In Schichten gearbeitet",
@@ -1316,18 +1421,26 @@ export const catalogue: Catalogue = {
   "Written in {0}": "Verfasst auf {0}",
   Yesterday: "Gestern",
   You: "Sie",
+  "You are in no queue. Ask your administrator.":
+    "Sie sind in keiner Warteschlange. Fragen Sie Ihre Administration.",
   "You are logged in as {0}. This link is for another account.":
     "Sie sind als {0} angemeldet. Dieser Link gilt für ein anderes Konto.",
+  "You are monitoring a call in another tab.": "Sie überwachen einen Anruf in einem anderen Tab.",
+  "You are muted": "Sie sind stummgeschaltet",
   "You are not taking calls": "Sie nehmen keine Anrufe an",
+  "You are not taking messages": "Sie nehmen keine Nachrichten an",
   "You are offline. Choose another status first.":
     "Sie sind offline. Wählen Sie zuerst einen anderen Status.",
   "You can read it once you have accepted it.":
     "Sie können sie lesen, sobald Sie sie angenommen haben.",
   "You have been talking since {0}.": "Sie sind seit {0} im Gespräch.",
   "You have no conversations": "Sie haben keine Konversationen",
+  "You hear nothing while the recording is paused.":
+    "Sie hören nichts, solange die Aufzeichnung pausiert ist.",
   "You may call only emergency numbers.": "Sie dürfen nur Notrufnummern anrufen.",
   "You may not call {0}.": "Sie dürfen {0} nicht anrufen.",
   "You may not see this": "Sie dürfen dies nicht sehen",
+  "Your account takes no calls.": "Ihr Konto nimmt keine Anrufe an.",
   "Your call": "Ihr Anruf",
   "Your calls today": "Ihre Anrufe heute",
   "Your cases": "Ihre Fälle",
@@ -1336,9 +1449,10 @@ export const catalogue: Catalogue = {
   "Your company requires an authenticator app.": "Ihre Firma verlangt eine Authenticator-App.",
   "Your mailboxes, other systems and backups keep their own copies.":
     "Ihre Postfächer, andere Systeme und Sicherungen behalten ihre eigenen Kopien.",
+  "Your open work keeps calls from ringing.": "Wegen Ihrer offenen Arbeit klingeln keine Anrufe.",
+  "Your queues are closed.": "Ihre Warteschlangen sind geschlossen.",
   "Your signature": "Ihre Signatur",
   "{0} (not connected)": "{0} (nicht verbunden)",
-  "{0} abandoned": "{0} abgebrochen",
   "{0} answered": "{0} beantwortet",
   "{0} answered after {1} and talked for {2}.": "{0} nahm nach {1} an und sprach {2}.",
   "{0} answers": "{0} {0, plural, one {Antwort} other {Antworten}}",
@@ -1357,9 +1471,10 @@ export const catalogue: Catalogue = {
   "{0} gets a login link that works for three days.":
     "{0} erhält einen Anmeldelink, der drei Tage gilt.",
   "{0} got a reply": "{0} mit Antwort",
-  "{0} has joined the call.": "{0} ist dem Anruf beigetreten.",
-  "{0} in progress": "{0} in Bearbeitung",
+  "{0} has joined the call. The caller hears you both.":
+    "{0} ist dem Anruf beigetreten. Der Anrufer hört Sie beide.",
   "{0} is busy.": "{0} ist besetzt.",
+  "{0} is consulting you about {1}": "{0} hat eine Rückfrage zu {1}",
   "{0} is consulting you.": "{0} hat eine Rückfrage an Sie.",
   "{0} is larger than 25 MB.": "{0} ist größer als 25 MB.",
   "{0} is logged out in every browser.": "{0} wird in allen Browsern abgemeldet.",
@@ -1370,19 +1485,26 @@ export const catalogue: Catalogue = {
   "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.":
     "{0} ist nicht als Agent verbunden, daher kann ein offener Chat in die Warteschlange zurückkehren. Um Hilfe zu erbitten, erwähnen Sie die Person in einer Notiz.",
   "{0} is on a do-not-call list: {1}.": "{0} steht auf einer Sperrliste: {1}.",
+  "{0} is transferring {1} to you": "{0} stellt {1} zu Ihnen durch",
   "{0} is typing": "{0} schreibt",
   "{0} is typing a note": "{0} schreibt eine Notiz",
   "{0} is typing a reply": "{0} schreibt eine Antwort",
   "{0} is viewing this": "{0} sieht sich dies an",
   "{0} is whispering. The caller does not hear it.": "{0} flüstert. Der Anrufer hört es nicht.",
+  "{0} joined the call.": "{0} ist dem Anruf beigetreten.",
   "{0} late": "{0} verspätet",
   "{0} leads were added, and {1} were known.":
     "{0} {0, plural, one {Lead} other {Leads}} hinzugefügt, {1} bereits bekannt.",
+  "{0} leaves the call, and you go on with the caller.":
+    "{0} verlässt den Anruf, und Sie sprechen mit dem Anrufer weiter.",
   "{0} machines": "{0} Anrufbeantworter",
   "{0} marked it as a duplicate of #{1}.": "{0} hat sie als Duplikat von #{1} markiert.",
   "{0} mentioned you in {1}.": "{0} hat Sie in {1} erwähnt.",
   "{0} more": "{0} weitere",
   "{0} of {1}": "{0} von {1}",
+  "{0} of {1} first contacts": "Erstkontakte: {0} von {1}",
+  "{0} of {1} first responses": "Erstantworten: {0} von {1}",
+  "{0} of {1} waits": "Wartevorgänge: {0} von {1}",
   "{0} overdue": "{0} überfällig",
   "{0} owns this conversation.": "{0} bearbeitet diese Konversation.",
   "{0} owns this conversation. Take it over to reply.":
@@ -1397,14 +1519,20 @@ export const catalogue: Catalogue = {
   "{0} snoozed it until {1}.": "{0} hat sie bis {1} zurückgestellt.",
   "{0} stops working at once.": "{0} wird sofort ungültig.",
   "{0} to answer": "{0} bis zur Annahme",
+  "{0} took over the call.": "{0} hat den Anruf übernommen.",
   "{0} took over {1}.": "{0} hat {1} übernommen.",
+  "{0} took the call over from {1} and talked for {2}.":
+    "{0} hat den Anruf von {1} übernommen und {2} gesprochen.",
   "{0} transferred the call, which waited in the queue {1}.":
     "{0} hat den Anruf weitergeleitet. Er wartete in der Warteschlange {1}.",
+  "{0} transferred {1} to you": "{0} hat {1} an Sie transferiert",
   "{0} users were created and {1} updated.": "{0} Benutzer erstellt und {1} aktualisiert.",
   "{0} waiting": "{0} wartend",
   "{0} waiting, longest {1}": "{0} wartend, am längsten {1}",
   "{0} was not called, because your own phone did not answer.":
     "{0} wurde nicht angerufen, weil Ihr eigenes Telefon nicht angenommen hat.",
+  "{0} whispered to the agent.": "{0} hat dem Agenten zugeflüstert.",
+  "{0} withdrew this reply.": "{0} hat diese Antwort zurückgezogen.",
   "{0}, and the limit is {1}": "{0}, das Limit ist {1}",
   "{0}: the first {1}": "{0}: die ersten {1}",
   "“{0}” begins with an unknown country code.":

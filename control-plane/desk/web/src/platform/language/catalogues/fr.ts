@@ -7,6 +7,8 @@ export const catalogue: Catalogue = {
   "90% within {0}": "90 % en {0} au plus",
   "A call was connected late. For five minutes, each call has a free agent.":
     "Un appel a été connecté en retard. Pendant cinq minutes, chaque appel dispose d’un agent libre.",
+  "A caller who is transferred to a queue waits again, but not after a warm transfer. The service level and the abandon rate count waits.":
+    "Un appelant transféré vers une file attend de nouveau, sauf après un transfert accompagné. Le niveau de service et le taux d’abandon comptent les attentes.",
   "A campaign calls a list of leads, within their hours and for your agents.":
     "Une campagne appelle une liste de prospects, dans leurs horaires et pour vos agents.",
   "A cap or a trunk's limit is reached.": "Un plafond ou la limite d’un trunk est atteint.",
@@ -49,6 +51,7 @@ export const catalogue: Catalogue = {
   Accept: "Accepter",
   Account: "Compte",
   Action: "Action",
+  Actions: "Actions",
   Actual: "Réel",
   Add: "Ajouter",
   "Add a field": "Ajouter un champ",
@@ -66,6 +69,7 @@ export const catalogue: Catalogue = {
   Adherence: "Adhérence",
   Administer: "Administration",
   Administrator: "Administrateur",
+  "After hours": "Hors horaires",
   "After {0} in the queue {1}": "Après {0} dans la file {1}",
   Agent: "Agent",
   "Agent hours": "Heures d’agent",
@@ -76,6 +80,8 @@ export const catalogue: Catalogue = {
   "Agents at the peak": "Agents au pic",
   "Agents insert articles and saved replies, and the bot answers from them.":
     "Les agents insèrent des articles et des réponses types, et le bot s’en sert pour répondre.",
+  "Agents insert it into their messages.": "Les agents l’insèrent dans leurs messages.",
+  Alerts: "Alertes",
   All: "Tout",
   "All agents": "Tous les agents",
   "All channels": "Tous les canaux",
@@ -102,10 +108,12 @@ export const catalogue: Catalogue = {
   "Another agent has this conversation.": "Un autre agent traite cette conversation.",
   "Another contact has this number. Merge the two instead.":
     "Un autre contact a ce numéro. Fusionnez-les plutôt.",
+  "Another language…": "Autre langue…",
   "Another participant": "Autre participant",
   Answer: "Décrocher",
   "Answer time": "Délai de décroché",
   Answered: "Répondus",
+  "Answered after a transfer": "Décrochés après transfert",
   "Answering machine": "Répondeur",
   "Any channel": "Tout canal",
   "Any deadline": "Toute échéance",
@@ -161,8 +169,6 @@ export const catalogue: Catalogue = {
   "Business hours": "Heures ouvrées",
   Busy: "Occupé",
   "By day": "Par jour",
-  "Calls per minute for now: {0}. Leads lose no attempt.":
-    "Appels par minute pour l’instant : {0}. Aucune tentative n’est perdue.",
   "CSV or Excel file": "Fichier CSV ou Excel",
   Call: "Appel",
   "Call a number": "Appeler un numéro",
@@ -186,20 +192,25 @@ export const catalogue: Catalogue = {
   Caller: "Appelant",
   "Caller ID": "Numéro présenté",
   "Caller ID check": "Vérification du numéro présenté",
-  Callers: "Appelants",
   Calling: "Appel lancé",
   "Calling {0}": "Appel vers {0} en cours",
   Calls: "Appels",
   "Calls and chats are offered at the top of the page. E-mail appears in Mine.":
     "Les appels et les chats sont proposés en haut de la page. Les e-mails apparaissent dans Les miennes.",
   "Calls at a time": "Appels simultanés",
+  "Calls do not ring while you have a chat.":
+    "Les appels ne sonnent pas tant que vous avez un chat.",
+  "Calls do not ring while you have an open e-mail.":
+    "Les appels ne sonnent pas tant que vous avez un e-mail ouvert.",
   "Calls go on without it.": "Les appels se poursuivent malgré tout.",
   "Calls of agents, call-backs and campaigns that the customer answered.":
     "Appels d’agents, rappels et appels de campagne auxquels le client a répondu.",
+  "Calls off": "Appels : non",
+  "Calls on": "Appels : oui",
+  "Calls per minute for now: {0}. Leads lose no attempt.":
+    "Appels par minute pour l’instant : {0}. Aucune tentative n’est perdue.",
   "Calls that did not reach your phone: {0}. Check your network, and close programs that keep this computer busy.":
     "Appels qui n’ont pas atteint votre téléphone : {0}. Vérifiez votre réseau et fermez les programmes qui sollicitent cet ordinateur.",
-  "Calls that entered an open queue, each counted once.":
-    "Appels entrés dans une file ouverte, comptés une seule fois.",
   "Calls today": "Appels du jour",
   Campaigns: "Campagnes",
   Cancel: "Annuler",
@@ -221,8 +232,13 @@ export const catalogue: Catalogue = {
   "Chat, messengers and voicemail": "Chat, messageries et messages vocaux",
   Chats: "Chats",
   "Chats at a time": "Chats simultanés",
+  "Chats off": "Chats : non",
   Check: "Vérifier",
   "Check again": "Revérifier",
+  "Choose Available to get offers again.":
+    "Choisissez Disponible pour recevoir de nouveau des propositions.",
+  "Choose a channel and filters under Reports, and click Save report.":
+    "Choisissez un canal et des filtres dans Rapports, puis cliquez sur Enregistrer le rapport.",
   "Choose a conversation": "Choisissez une conversation",
   "Choose a day to change its shift or leave.":
     "Choisissez un jour pour modifier sa vacation ou son congé.",
@@ -286,6 +302,7 @@ export const catalogue: Catalogue = {
   "Current password": "Mot de passe actuel",
   Customer: "Client",
   "Customer and details": "Client et détails",
+  Daily: "Chaque jour",
   Dark: "Sombre",
   Date: "Date",
   "Date and time": "Date et heure",
@@ -296,6 +313,8 @@ export const catalogue: Catalogue = {
   "Declined or withdrawn": "Refusé ou retiré",
   Delete: "Supprimer",
   "Delete history": "Supprimer l’historique",
+  "Delete the report {0} for all supervisors?":
+    "Supprimer le rapport {0} pour tous les superviseurs ?",
   "Delete the view {0}? Its conversations stay.":
     "Supprimer la vue {0} ? Ses conversations sont conservées.",
   Deleted: "Supprimé",
@@ -336,6 +355,8 @@ export const catalogue: Catalogue = {
   "E-mail addresses": "Adresses e-mail",
   "E-mails": "E-mails",
   "E-mails at a time": "E-mails simultanés",
+  "Each call is in one row. A transferred call counts where it was first answered.":
+    "Chaque appel figure dans une seule ligne. Un appel transféré compte là où il a d’abord été décroché.",
   "Each caller becomes a contact. You can also import them.":
     "Chaque appelant devient un contact. Vous pouvez aussi en importer.",
   "Each row has the start of an hour or half hour, and the calls that were offered.":
@@ -357,10 +378,11 @@ export const catalogue: Catalogue = {
   "Edit the user": "Modifier l’utilisateur",
   "Edit the view": "Modifier la vue",
   Edited: "Édité",
-  Enabled: "Activé",
-  Encoding: "Encodage",
+  "Emergency calls and other direct calls": "Appels d’urgence et autres appels directs",
   "Emergency calls are not set up. Use another phone, and tell your administrator.":
     "Les appels d’urgence ne sont pas configurés. Utilisez un autre téléphone et prévenez votre administrateur.",
+  Enabled: "Activé",
+  Encoding: "Encodage",
   "End all sessions": "Fermer toutes les sessions",
   "End call": "Raccrocher",
   "End call and dial {0}": "Raccrocher et appeler le {0}",
@@ -368,6 +390,7 @@ export const catalogue: Catalogue = {
   "End the session": "Fermer la session",
   "End unknown": "Fin inconnue",
   Ended: "Fini",
+  "Ended in the menu": "Terminé dans le menu",
   "Enter the current code of your authenticator app.":
     "Saisissez le code actuel de votre application d’authentification.",
   "Entered no queue": "Entré dans aucune file",
@@ -376,6 +399,8 @@ export const catalogue: Catalogue = {
   Erasures: "Effacements",
   "Erlang A, with a patience of {0}": "Erlang A, avec une patience de {0}",
   Error: "Erreur",
+  "Every call once, also after hours and if it ended in the menu.":
+    "Chaque appel une fois, même hors horaires ou s’il s’est terminé dans le menu.",
   Evidence: "Preuves",
   Expires: "Expiration",
   Export: "Exporter",
@@ -387,6 +412,7 @@ export const catalogue: Catalogue = {
   File: "Fichier",
   Filters: "Filtres",
   "Finish your call first.": "Terminez d’abord votre appel.",
+  "Finish your own call first.": "Terminez d’abord votre propre appel.",
   Finished: "Traité",
   "First name": "Prénom",
   "First numbers": "Premiers numéros",
@@ -395,19 +421,25 @@ export const catalogue: Catalogue = {
     "Part des premières réponses dans les délais, parmi les conversations ayant reçu une réponse, abandonnées ou en retard.",
   "First values": "Premières valeurs",
   "First version": "Première version",
+  "First-contact resolution": "Résolution au premier contact",
   Flow: "Scénario",
   Flows: "Scénarios",
+  "Follow-up": "Suite",
   "For customers and the bot": "Pour les clients et le bot",
   "For example: {0}": "Par exemple : {0}",
+  "For its address. If you leave it empty, it is made from the title.":
+    "Pour son adresse. S’il reste vide, il est tiré du titre.",
   "Forbidden phrases": "Phrases interdites",
   Forecast: "Prévision",
   "Forecast error": "Erreur de prévision",
   "Forgot your password?": "Mot de passe oublié ?",
   Form: "Formulaire",
   Formatting: "Mise en forme",
+  "Former recipient": "Ancien destinataire",
   Forward: "Faire suivre",
   "Forward this message": "Faire suivre ce message",
   Forwarded: "Transféré",
+  "Forwarded to a number": "Renvoyé vers un numéro",
   "Free agents": "Agents libres",
   From: "De",
   "From an ad": "Depuis une publicité",
@@ -464,8 +496,12 @@ export const catalogue: Catalogue = {
   "In three hours": "Dans trois heures",
   "In time": "Dans les délais",
   Inbox: "Boîte de réception",
+  Incoming: "Entrants",
+  "Incoming also counts calls that reached no queue, short abandons, and conversations without a reply. A voicemail is also among the calls.":
+    "« Entrants » compte aussi les appels qui n’ont atteint aucune file, les abandons rapides et les conversations sans réponse. Un message vocal figure aussi parmi les appels.",
   "Incoming call": "Appel entrant",
   "Incoming call from {0}": "Appel entrant de {0}",
+  "Incoming calls": "Appels entrants",
   Incomplete: "Incomplet",
   "Incomplete transcript": "Transcription incomplète",
   "Incomplete, so its campaigns do not dial": "Incomplète : ses campagnes n’appellent pas",
@@ -479,12 +515,17 @@ export const catalogue: Catalogue = {
   "It asks for replies at {0}, who gets one only if you add that address.":
     "Les réponses sont demandées à {0}, qui n’en reçoit que si vous ajoutez cette adresse.",
   "It continues the conversation #{0}.": "Fait suite à la conversation #{0}.",
+  "It disappears from the visitor's chat, and stays here as a note. The visitor may already have read it, or received it by e-mail.":
+    "Elle disparaît du chat du visiteur et reste ici comme note. Le visiteur l’a peut-être déjà lue ou reçue par e-mail.",
   "It has a draft, which customers do not see yet.":
     "Il a un brouillon, que les clients ne voient pas encore.",
+  "It has changed since, and stays as it is.": "Elle a changé depuis et reste telle quelle.",
   "It is being sent to {0}.": "Envoi en cours à {0}.",
   "It is sent in {0}.": "Envoi en {0}.",
   "It keeps its owner, and returns at once if the customer writes.":
     "Elle garde son responsable et revient dès que le client écrit.",
+  "It keeps the page's channel, filters and grouping. All supervisors see it.":
+    "Il garde le canal, les filtres et le regroupement de la page. Tous les superviseurs le voient.",
   "It returned to the queue, because its owner ({0}) was away.":
     "Elle est retournée dans la file, car son responsable ({0}) était absent.",
   "It was opened because a message was not delivered.":
@@ -513,14 +554,17 @@ export const catalogue: Catalogue = {
     "Les langues sont des compétences, comme lang.de. Une modification s’applique à un agent connecté sous cinq minutes.",
   "Last active": "Dernière activité",
   "Last agent": "Dernier agent",
+  "Last day": "Dernier jour",
   "Last e-mail: {0}": "Dernier e-mail : {0}",
   "Last message": "Dernier message",
   "Last name": "Nom de famille",
+  "Last result": "Dernier résultat",
   "Last used": "Dernière utilisation",
   Late: "Retards",
   "Late by {0}": "Retard de {0}",
   Later: "Plus tard",
   Leads: "Prospects",
+  "Leave call": "Quitter l’appel",
   "Leave it empty to keep the stored one.": "Laissez vide pour conserver la valeur enregistrée.",
   "Leave the text field, or clear the selection":
     "Quitter le champ de texte, ou effacer la sélection",
@@ -559,7 +603,6 @@ export const catalogue: Catalogue = {
   "Login link": "Lien de connexion",
   "Longest silence": "Silence le plus long",
   "Longest wait": "Attente la plus longue",
-  "Longest: {0}": "Maximum : {0}",
   Low: "Basse",
   "Machine translation": "Traduction automatique",
   "Machine translation makes mistakes. Confirm names and amounts.":
@@ -567,6 +610,7 @@ export const catalogue: Catalogue = {
   "Mail from a known address used to create a second contact. Undo a merge if these are two people.":
     "Auparavant, un e-mail d’une adresse connue créait un second contact. Annulez une fusion s’il s’agit de deux personnes.",
   "Make an exception": "Faire une exception",
+  "Make it a note": "En faire une note",
   "Many short calls": "Nombreux appels courts",
   "Mark all as read": "Tout marquer comme lu",
   "Mark as a duplicate": "Marquer comme doublon",
@@ -610,6 +654,8 @@ export const catalogue: Catalogue = {
   Mode: "Mode",
   "Model-scored": "Évalué par un modèle",
   "Monitor {0}": "Superviser {0}",
+  Monitoring: "Supervision",
+  Monthly: "Chaque mois",
   "More actions": "Autres actions",
   "More callers are waiting.": "D’autres appelants attendent.",
   "More ways to send": "Autres modes d’envoi",
@@ -645,6 +691,7 @@ export const catalogue: Catalogue = {
   "Next lead of {0}": "Prochain prospect de {0}",
   "Next response": "Réponse suivante",
   "Next week": "La semaine prochaine",
+  "Next: {0}": "Prochain : {0}",
   "No agent fits": "Aucun agent ne convient",
   "No agent has had this part of the call, so it has no outcome.":
     "Aucun agent n’a traité cette partie de l’appel : elle n’a donc pas de qualification.",
@@ -686,6 +733,7 @@ export const catalogue: Catalogue = {
   "Nobody has mentioned you": "Personne ne vous a mentionné",
   "Nobody has rated a conversation in this period":
     "Personne n’a noté de conversation sur cette période",
+  "Nobody hears you": "Personne ne vous entend",
   "Nobody is late": "Personne n’est en retard",
   "Nobody is waiting": "Personne n’attend",
   "Nobody was rostered or has worked": "Personne n’a été planifié ni n’a travaillé",
@@ -703,10 +751,13 @@ export const catalogue: Catalogue = {
   "Not dialling": "N’appelle pas",
   "Not found": "Introuvable",
   "Not heard in this call: {0}": "Non entendu dans cet appel : {0}",
+  "Not in queues": "Hors des files",
   "Not included": "Non inclus",
   "Not saved yet": "Pas encore enregistré",
   "Not saved yet, because desk does not respond. This tab keeps the note, and tries again.":
     "Pas encore enregistrée, car desk ne répond pas. Cet onglet conserve la note et réessaie.",
+  "Not sent": "Non envoyé",
+  "Not sent to {0}": "Non envoyé à {0}",
   "Not sent, because a new message has just arrived. Read it, and then send your text again.":
     "Non envoyé, car un nouveau message vient d’arriver. Lisez-le, puis renvoyez votre texte.",
   "Not the same": "Personnes distinctes",
@@ -730,10 +781,9 @@ export const catalogue: Catalogue = {
   "Numbers that begin with neither + nor 0": "Les numéros qui ne commencent ni par + ni par 0",
   OK: "OK",
   Occupancy: "Occupation",
+  "Of these, after a transfer": "Dont après transfert",
   Off: "Arrêt",
   Offered: "Présentés",
-  "Offered also counts conversations that still wait, or were resolved without a reply.":
-    "Les conversations encore en attente ou résolues sans réponse comptent aussi comme présentées.",
   "Offered to you": "Vous est proposée",
   "Offers and messages appear on the desktop while you are in another window.":
     "Les propositions et les messages s’affichent sur le bureau quand vous êtes dans une autre fenêtre.",
@@ -752,12 +802,16 @@ export const catalogue: Catalogue = {
   "On the block list": "Sur la liste de blocage",
   "On the website": "Sur le site",
   "One has a legal hold.": "L’un fait l’objet d’un gel juridique.",
+  "Only on request": "Sur demande seulement",
   "Only one is a minor.": "Un seul est mineur.",
   "Only the bot": "Bot seul",
   "Only the name is the same.": "Seul le nom est identique.",
   "Only words were compared.": "Seuls les mots ont été comparés.",
+  "Only your team": "Votre équipe seulement",
+  "Only your team finds it.": "Seule votre équipe le trouve.",
   "Only your team sees this. Type @ to mention a colleague.":
     "Visible par votre équipe seulement. Tapez @ pour mentionner un collègue.",
+  "Only {0} hears you": "Seul {0} vous entend",
   Open: "Ouverte",
   "Open case": "Ouvert",
   "Open cases": "Ouverts",
@@ -793,10 +847,14 @@ export const catalogue: Catalogue = {
   Overview: "Vue d’ensemble",
   Owner: "Responsable",
   Pages: "Pages",
+  "Partly delivered": "Remis en partie",
   Passed: "Réussi",
   Password: "Mot de passe",
   "Password and code": "Mot de passe et code",
   "Pause recording": "Suspendre l’enregistrement",
+  "Pause transcript": "Suspendre la transcription",
+  "Paused for a few seconds after a missed offer.":
+    "Pause de quelques secondes après une proposition manquée.",
   "Peak time": "Heure de pointe",
   Pending: "En suspens",
   "Perhaps not sent": "Peut-être non envoyé",
@@ -805,6 +863,7 @@ export const catalogue: Catalogue = {
   Phone: "Téléphone",
   "Phone menus": "Menus vocaux",
   "Phone unreachable": "Téléphone injoignable",
+  "Pick up": "Intercepter",
   "Place a legal hold": "Placer sous gel juridique",
   "Planned: {0}": "Prévu : {0}",
   "Play a sound for new messages and mentions":
@@ -818,8 +877,10 @@ export const catalogue: Catalogue = {
   "Preview dialling": "Prévisualisation",
   Previous: "Précédent",
   "Previous conversation": "Conversation précédente",
+  "Previous month": "Mois précédent",
   "Previous period": "Période précédente",
   "Previous period: {0}": "Période précédente : {0}",
+  "Previous week": "Semaine précédente",
   Priority: "Priorité",
   Privacy: "Confidentialité",
   "Privacy officer": "Délégué à la protection des données",
@@ -846,9 +907,13 @@ export const catalogue: Catalogue = {
   Reason: "Motif",
   Receipt: "Justificatif",
   "Recently active": "Activité récente",
+  Recipients: "Destinataires",
+  "Recipients who may no longer read reports: {0}":
+    "Destinataires qui ne peuvent plus lire les rapports : {0}",
   Reconnecting: "Reconnexion",
   Recording: "Enregistrement",
   "Recording notice": "Avis d’enregistrement",
+  "Recording paused": "Enregistrement suspendu",
   Recordings: "Enregistrements",
   Redirected: "Redirigé",
   "Refusal of calls": "Refus des appels",
@@ -875,6 +940,8 @@ export const catalogue: Catalogue = {
   "Report caller": "Signaler l’appelant",
   "Reported by an agent": "Signalé par un agent",
   Reports: "Rapports",
+  "Reports can be sent once an administrator has added an e-mail channel.":
+    "Les rapports pourront être envoyés dès qu’un administrateur aura ajouté un canal e-mail.",
   "Requested by": "Demandé par",
   "Required phrase": "Phrase obligatoire",
   "Resolution time": "Délai de résolution",
@@ -894,6 +961,7 @@ export const catalogue: Catalogue = {
   Results: "Résultats",
   Resume: "Reprendre",
   "Resume recording": "Reprendre l’enregistrement",
+  "Resume transcript": "Reprendre la transcription",
   Revoke: "Révoquer",
   Ringer: "Sonnerie",
   Ringing: "En sonnerie",
@@ -910,7 +978,6 @@ export const catalogue: Catalogue = {
   "Rows that were left out: {0}.": "Lignes ignorées : {0}.",
   "Rule “{0}”": "Règle « {0} »",
   Running: "En marche",
-  "Slowed down": "Ralentie",
   "SMS segments: {0}": "Segments SMS : {0}",
   Said: "Dit",
   Satisfaction: "Satisfaction",
@@ -921,9 +988,11 @@ export const catalogue: Catalogue = {
   "Save note": "Enregistrer la note",
   "Save one to change its vocabulary, triggers and phrases.":
     "Enregistrez-en un pour modifier son vocabulaire, ses déclencheurs et ses phrases.",
+  "Save report": "Enregistrer le rapport",
   "Saved replies": "Réponses types",
   "Saved replies and articles": "Réponses types et articles",
   "Saved reply": "Réponse type",
+  "Saved reports": "Rapports enregistrés",
   "Saved views": "Vues enregistrées",
   "Saved.": "Enregistré.",
   Saving: "Enregistrement…",
@@ -963,20 +1032,25 @@ export const catalogue: Catalogue = {
   "Send and resolve": "Envoyer et résoudre",
   "Send and snooze": "Envoyer et reporter",
   "Send and wait for the customer": "Envoyer et attendre le client",
+  "Send by e-mail": "Envoyer par e-mail",
   "Send each new user a login link, unless you use single sign-on.":
     "Envoyez un lien de connexion à chaque nouvel utilisateur, sauf si vous utilisez l’authentification unique.",
   "Send me a link": "M’envoyer un lien",
+  "Send me an e-mail if they stay unread for ten minutes.":
+    "M’envoyer un e-mail si elles restent non lues dix minutes.",
+  "Send now": "Envoyer maintenant",
   "Send this link to the user. It works once, within a day.":
     "Envoyez ce lien à l’utilisateur. Il est valable une fois, pendant un jour.",
   Sender: "Expéditeur",
   Sending: "Envoi en cours",
+  "Sending to {0}": "Envoi à {0}",
   Sent: "Envoyé",
   "Sent through": "Envoyé via",
   "Sent to voicemail": "Renvoyé vers la messagerie vocale",
+  "Sent to {0}": "Envoyé à {0}",
   "Separate several with commas.": "Séparez les valeurs par des virgules.",
   "Service level": "Niveau de service",
   "Service level of all calls": "Niveau de service de tous les appels",
-  "Service level of each hour": "Niveau de service par heure",
   "Service level today": "Niveau de service du jour",
   Sessions: "Sessions",
   "Set a password": "Définir un mot de passe",
@@ -984,7 +1058,7 @@ export const catalogue: Catalogue = {
   Settings: "Paramètres",
   "Several answers fitted, so the bot handed over.":
     "Plusieurs réponses convenaient : le bot a passé la main.",
-  "Share of offered": "Part des présentés",
+  "Share of all calls": "Part de tous les appels",
   "Share with everybody": "Partager avec tous",
   "Shared link": "Lien partagé",
   Sheet: "Feuille",
@@ -992,6 +1066,8 @@ export const catalogue: Catalogue = {
   Shifts: "Vacations",
   "Shifts on these days are removed, unless they have begun.":
     "Les vacations de ces jours sont retirées, sauf si elles ont commencé.",
+  "Short abandons": "Abandons rapides",
+  "Short abandons, not counted: {0}": "Abandons rapides, non comptés : {0}",
   "Show as text": "Afficher en texte brut",
   "Show more": "Afficher plus",
   "Show quoted text": "Afficher le texte cité",
@@ -1004,6 +1080,8 @@ export const catalogue: Catalogue = {
   Skills: "Compétences",
   "Skills, with levels from 1 to 100": "Compétences, avec des niveaux de 1 à 100",
   Skip: "Passer",
+  "Skipped after a restore": "Ignoré après une restauration",
+  "Slowed down": "Ralentie",
   Snooze: "Reporter",
   Snoozed: "Reportées",
   "Snoozed conversation": "Reportée",
@@ -1020,6 +1098,8 @@ export const catalogue: Catalogue = {
   Speaking: "Parle",
   Start: "Démarrer",
   "Start taking calls": "Prendre des appels",
+  "Start taking calls and messages": "Prendre des appels et des messages",
+  "Start taking messages": "Prendre des messages",
   Status: "Statut",
   "Status of {0}": "Statut de {0}",
   "Still away. Due at {0}.": "Toujours absent. Attendu à {0}.",
@@ -1027,6 +1107,7 @@ export const catalogue: Catalogue = {
   Stop: "Arrêter",
   "Stop monitoring": "Arrêter la supervision",
   Stopped: "Arrêtée",
+  "Stopped by screening": "Arrêté par le filtrage",
   Subject: "Objet",
   "Subject of an e-mail": "Objet d’un e-mail",
   Suggestions: "Suggestions",
@@ -1055,12 +1136,17 @@ export const catalogue: Catalogue = {
     "La connexion audio a échoué. Vérifiez que le pare-feu autorise les ports média.",
   "The bot did not understand twice, and handed over.":
     "Le bot n’a pas compris à deux reprises et a passé la main.",
+  "The bot may send it, and the help centre can show it.":
+    "Le bot peut l’envoyer, et le centre d’aide peut l’afficher.",
   "The browser refused to copy": "Le navigateur a refusé la copie",
   "The built-in packs apply": "Les packs intégrés s’appliquent",
   "The call began at {0}.": "L’appel a commencé à {0}.",
   "The call ended at {0}.": "L’appel s’est terminé à {0}.",
   "The call failed": "L’appel a échoué",
+  "The call is ringing elsewhere, or the agent cannot take it now.":
+    "L’appel sonne ailleurs, ou l’agent ne peut pas le prendre maintenant.",
   "The call to {0} could not be connected.": "L’appel vers {0} n’a pas abouti.",
+  "The caller hears you": "L’appelant vous entend",
   "The caller rated it {0} of 5.": "L’appelant a donné la note de {0} sur 5.",
   "The carrier cannot be reached.": "L’opérateur est injoignable.",
   "The carrier refuses calls, perhaps because they come too fast.":
@@ -1130,15 +1216,17 @@ export const catalogue: Catalogue = {
     "L’index de recherche n’est pas encore complet : des résultats peuvent manquer.",
   "The sender may be forged: this e-mail has failed its domain's check (DMARC).":
     "L’expéditeur est peut-être usurpé : cet e-mail a échoué au contrôle de son domaine (DMARC).",
-  "The share of offered calls answered within the target, without call-backs and hang-ups within 5 seconds.":
-    "Part des appels présentés répondus dans le délai cible, hors rappels et raccrochés dans les 5 secondes.",
+  "The share of first contacts that an agent answered, and after which the customer did not call or write again within 7 days. A contact is a first one if there was none in the 7 days before. The figure is final 7 days after the period.":
+    "La part des premiers contacts traités après lesquels le client n’a ni rappelé ni réécrit dans les 7 jours. Un contact est le premier s’il n’y en a pas eu dans les 7 jours précédents. Le chiffre est définitif 7 jours après la période.",
   "The share of ratings that are 4 or 5 out of 5.": "Part des avis de 4 ou 5 sur 5.",
   "The share of the agents' available and busy time in which they were busy, on any channel.":
     "Part du temps disponible et occupé des agents pendant laquelle ils étaient occupés, tous canaux confondus.",
-  "The share of the same calls in which the caller hung up while waiting.":
-    "Part de ces mêmes appels où l’appelant a raccroché pendant l’attente.",
   "The share of the same conversations in which a web visitor left without a reply or an address.":
     "Part de ces mêmes conversations où un visiteur du site est parti sans réponse et sans laisser d’adresse.",
+  "The share of the same waits in which the caller hung up.":
+    "La part de ces mêmes attentes pendant lesquelles l’appelant a raccroché.",
+  "The share of the waits in a queue that were answered within the target. Call-backs and short abandons, which are hang-ups within 5 seconds, do not count.":
+    "La part des attentes en file décrochées dans le délai cible. Les rappels et les abandons rapides, raccrochés en 5 secondes, ne comptent pas.",
   "The sheet has hidden rows or columns. Choose whether to import them.":
     "La feuille contient des lignes ou des colonnes masquées. Choisissez de les importer ou non.",
   "The six digits in your authenticator app.":
@@ -1153,6 +1241,7 @@ export const catalogue: Catalogue = {
     "Le transfert vers {0} a échoué. L’appelant est retourné dans la file.",
   "The view gets the filters and the order that the list has now.":
     "La vue reprend les filtres et le tri actuels de la liste.",
+  "The visitor had read it.": "Le visiteur l’avait lue.",
   "The visitor sees a reply only after coming back.":
     "Le visiteur ne verra une réponse qu’à son retour.",
   "The workbook has several sheets. Choose the one to import.":
@@ -1183,6 +1272,7 @@ export const catalogue: Catalogue = {
   "This browser": "Ce navigateur",
   "This browser plays only on the system's default device.":
     "Ce navigateur ne diffuse le son que sur le périphérique par défaut du système.",
+  "This caller is no longer waiting.": "Cet appelant n’attend plus.",
   "This contact has a legal hold.": "Ce contact fait l’objet d’un gel juridique.",
   "This could not be loaded": "Chargement impossible",
   "This deletes one translation.": "Cela supprime une traduction.",
@@ -1194,6 +1284,8 @@ export const catalogue: Catalogue = {
   "This ends your current call.": "Cela met fin à votre appel en cours.",
   "This is your test call": "Voici votre appel de test",
   "This link was already used, or has expired.": "Ce lien a déjà été utilisé, ou a expiré.",
+  "This mentions {0}, but would go to the customer.":
+    "Ce texte mentionne {0}, mais serait envoyé au client.",
   "This message cannot be shown completely.": "Ce message ne peut pas être affiché en entier.",
   "This message was deleted.": "Ce message a été supprimé.",
   "This phone cannot call now. In an emergency, use another phone.":
@@ -1203,6 +1295,8 @@ export const catalogue: Catalogue = {
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":
     "Cet onglet est l’appelant. Vous entendez le menu, puis vous attendez dans la file. Allez dans l’onglet de l’espace de travail, choisissez Prendre des appels, et décrochez.",
   "This was not transcribed.": "Ceci n’a pas été transcrit.",
+  "This works once your operator has upgraded all servers.":
+    "Cela fonctionnera quand votre exploitant aura mis à niveau tous les serveurs.",
   Time: "Heure",
   "Time zone": "Fuseau horaire",
   Timeline: "Chronologie",
@@ -1213,13 +1307,16 @@ export const catalogue: Catalogue = {
   "To a queue or a colleague": "Vers une file ou un collègue",
   "To export or erase a person's data, open the contact.":
     "Pour exporter ou effacer les données d’une personne, ouvrez le contact.",
+  "To {0}": "À {0}",
   Today: "Aujourd’hui",
   Tomorrow: "Demain",
   "Too many attempts": "Trop de tentatives",
   "Too many calls": "Trop d’appels",
+  Total: "Total",
   Transcript: "Transcription",
   "Transcript pending": "Transcription en attente",
   Transfer: "Transférer",
+  "Transferred by {0}": "Transférée par {0}",
   Transfers: "Transferts",
   "Transfers: {0}": "Transferts : {0}",
   Translate: "Traduire",
@@ -1240,11 +1337,14 @@ export const catalogue: Catalogue = {
     "Sous « Importer comme », choisissez la colonne qui contient : {0}.",
   Undo: "Annuler l’action",
   "Undo the merge": "Annuler la fusion",
+  "Undone: {0} of {1}": "Annulées : {0} sur {1}",
   Unmute: "Activer le micro",
   "Unread: {0}": "Non lus : {0}",
   "Unseen replies are sent by e-mail.": "Les réponses non vues sont envoyées par e-mail.",
   Until: "Jusqu’à",
   "Until case #{0} is resolved": "Jusqu’à la résolution du dossier #{0}",
+  "Until you finish the wrap-up.": "Jusqu’à la fin du post-appel.",
+  "Until your call ends.": "Jusqu’à la fin de votre appel.",
   "Update the view": "Mettre à jour la vue",
   Updated: "Mise à jour",
   "Upload a list": "Charger une liste",
@@ -1262,6 +1362,7 @@ export const catalogue: Catalogue = {
   Visitor: "Visiteur",
   "Visitor {0}": "Visiteur {0}",
   Voicemail: "Messagerie vocale",
+  "Voicemail in opening hours": "Message vocal pendant les horaires",
   "Volume in each half hour": "Volume par demi-heure",
   Wait: "Attente",
   "Wait for the customer": "Attendre le client",
@@ -1272,17 +1373,20 @@ export const catalogue: Catalogue = {
   "Waiting customers": "Clients en attente",
   "Waiting for a call": "En attente d’un appel",
   "Waiting for a case": "En attente d’un dossier",
+  "Waiting for a message": "En attente d’un message",
   "Waiting for the customer": "En attente du client",
   "Waiting for {0}": "En attente : {0}",
   "Waiting in your queues": "En attente dans vos files",
-  "Waits in an open queue. A transferred call counts again.":
-    "Attentes dans une file ouverte. Un appel transféré compte de nouveau.",
+  Waits: "Attentes",
+  "Waits in a queue": "Attentes en file",
+  "Warm transfer": "Transfert accompagné",
   Warning: "Avertissement",
   "Was asked to press a key": "Invité à appuyer sur une touche",
   "Was due {0}": "Échu {0}",
   "Web address of the header's file": "Adresse web du fichier d’en-tête",
   Webhook: "Webhook",
   "Week of {0}": "Semaine du {0}",
+  Weekly: "Chaque semaine",
   Weight: "Poids",
   "What these figures mean": "Que signifient ces chiffres",
   "What to do": "Que faire",
@@ -1291,6 +1395,8 @@ export const catalogue: Catalogue = {
   Whisper: "Chuchoter",
   "With the bot": "Avec le bot",
   "With translation, you speak": "Avec la traduction, vous parlez",
+  "Withdraw this reply": "Retirer cette réponse",
+  "Withdrawn reply": "Réponse retirée",
   "Within target": "Dans l’objectif",
   "Words, a name, a number or an e-mail address":
     "Des mots, un nom, un numéro ou une adresse e-mail",
@@ -1308,17 +1414,25 @@ export const catalogue: Catalogue = {
   "Written in {0}": "Rédigé en {0}",
   Yesterday: "Hier",
   You: "Vous",
+  "You are in no queue. Ask your administrator.":
+    "Vous n’êtes dans aucune file. Contactez votre administrateur.",
   "You are logged in as {0}. This link is for another account.":
     "Vous êtes connecté en tant que {0}. Ce lien concerne un autre compte.",
+  "You are monitoring a call in another tab.": "Vous supervisez un appel dans un autre onglet.",
+  "You are muted": "Votre micro est coupé",
   "You are not taking calls": "Vous ne prenez pas d’appels",
+  "You are not taking messages": "Vous ne prenez pas de messages",
   "You are offline. Choose another status first.":
     "Vous êtes hors ligne. Choisissez d’abord un autre statut.",
   "You can read it once you have accepted it.": "Vous pourrez la lire après l’avoir acceptée.",
   "You have been talking since {0}.": "Vous êtes en communication depuis {0}.",
   "You have no conversations": "Vous n’avez aucune conversation",
+  "You hear nothing while the recording is paused.":
+    "Vous n’entendez rien tant que l’enregistrement est suspendu.",
   "You may call only emergency numbers.": "Vous ne pouvez appeler que les numéros d’urgence.",
   "You may not call {0}.": "Vous n’avez pas le droit d’appeler {0}.",
   "You may not see this": "Vous n’avez pas accès à ce contenu",
+  "Your account takes no calls.": "Votre compte ne prend pas d’appels.",
   "Your call": "Votre appel",
   "Your calls today": "Vos appels aujourd’hui",
   "Your cases": "Vos dossiers",
@@ -1328,9 +1442,11 @@ export const catalogue: Catalogue = {
     "Votre entreprise exige une application d’authentification.",
   "Your mailboxes, other systems and backups keep their own copies.":
     "Vos boîtes aux lettres, les autres systèmes et les sauvegardes conservent leurs propres copies.",
+  "Your open work keeps calls from ringing.":
+    "Votre travail en cours empêche les appels de sonner.",
+  "Your queues are closed.": "Vos files sont fermées.",
   "Your signature": "Votre signature",
   "{0} (not connected)": "{0} (non connecté)",
-  "{0} abandoned": "Abandons : {0}",
   "{0} answered": "Répondus : {0}",
   "{0} answered after {1} and talked for {2}.": "{0} a décroché après {1} et a parlé pendant {2}.",
   "{0} answers": "{0} {0, plural, one {réponse} many {réponses} other {réponses}}",
@@ -1349,9 +1465,10 @@ export const catalogue: Catalogue = {
   "{0} gets a login link that works for three days.":
     "{0} reçoit un lien de connexion valable trois jours.",
   "{0} got a reply": "{0} avec réponse",
-  "{0} has joined the call.": "{0} a rejoint l’appel.",
-  "{0} in progress": "{0} en cours",
+  "{0} has joined the call. The caller hears you both.":
+    "{0} a rejoint l’appel. L’appelant vous entend tous les deux.",
   "{0} is busy.": "La ligne de {0} est occupée.",
+  "{0} is consulting you about {1}": "{0} vous consulte au sujet de {1}",
   "{0} is consulting you.": "{0} vous consulte.",
   "{0} is larger than 25 MB.": "{0} dépasse 25 Mo.",
   "{0} is logged out in every browser.":
@@ -1363,18 +1480,25 @@ export const catalogue: Catalogue = {
   "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.":
     "{0} n’est pas connecté comme agent : un chat ouvert peut donc retourner dans sa file. Pour demander de l’aide, mentionnez cette personne dans une note.",
   "{0} is on a do-not-call list: {1}.": "{0} figure sur une liste d’opposition : {1}.",
+  "{0} is transferring {1} to you": "{0} vous transfère {1}",
   "{0} is typing": "{0} écrit",
   "{0} is typing a note": "{0} écrit une note",
   "{0} is typing a reply": "{0} écrit une réponse",
   "{0} is viewing this": "{0} consulte cette conversation",
   "{0} is whispering. The caller does not hear it.": "{0} chuchote. L’appelant ne l’entend pas.",
+  "{0} joined the call.": "{0} a rejoint l’appel.",
   "{0} late": "{0} en retard",
   "{0} leads were added, and {1} were known.": "Prospects ajoutés : {0}. Déjà connus : {1}.",
+  "{0} leaves the call, and you go on with the caller.":
+    "{0} quitte l’appel, et vous continuez avec l’appelant.",
   "{0} machines": "{0} {0, plural, one {répondeur} many {répondeurs} other {répondeurs}}",
   "{0} marked it as a duplicate of #{1}.": "{0} l’a marquée comme doublon de #{1}.",
   "{0} mentioned you in {1}.": "{0} vous a mentionné dans {1}.",
   "{0} more": "{0} de plus",
   "{0} of {1}": "{0} sur {1}",
+  "{0} of {1} first contacts": "Premiers contacts : {0} sur {1}",
+  "{0} of {1} first responses": "Premières réponses : {0} sur {1}",
+  "{0} of {1} waits": "Attentes : {0} sur {1}",
   "{0} overdue": "{0} hors délai",
   "{0} owns this conversation.": "{0} est responsable de cette conversation.",
   "{0} owns this conversation. Take it over to reply.":
@@ -1389,14 +1513,20 @@ export const catalogue: Catalogue = {
   "{0} snoozed it until {1}.": "{0} l’a reportée jusqu’à : {1}.",
   "{0} stops working at once.": "{0} cesse aussitôt de fonctionner.",
   "{0} to answer": "{0} pour décrocher",
+  "{0} took over the call.": "{0} a repris l’appel.",
   "{0} took over {1}.": "{0} a pris la main sur {1}.",
+  "{0} took the call over from {1} and talked for {2}.":
+    "{0} a repris l’appel de {1} et a parlé pendant {2}.",
   "{0} transferred the call, which waited in the queue {1}.":
     "{0} a transféré l’appel, qui a attendu dans la file {1}.",
+  "{0} transferred {1} to you": "{0} vous a transféré {1}",
   "{0} users were created and {1} updated.": "Utilisateurs créés : {0}. Mis à jour : {1}.",
   "{0} waiting": "{0} en attente",
   "{0} waiting, longest {1}": "{0} en attente, max. {1}",
   "{0} was not called, because your own phone did not answer.":
     "L’appel vers {0} n’a pas été lancé, car votre propre téléphone n’a pas répondu.",
+  "{0} whispered to the agent.": "{0} a chuchoté à l’agent.",
+  "{0} withdrew this reply.": "{0} a retiré cette réponse.",
   "{0}, and the limit is {1}": "{0}, pour une limite de {1}",
   "{0}: the first {1}": "{0} : les {1} premières",
   "“{0}” begins with an unknown country code.":
