@@ -137,6 +137,13 @@ async fn writers_of_different_queues_all_succeed(api: &Api) -> Result<()> {
     Ok(())
 }
 
+/// Returns the author and the text of each revision, the newest first.
+async fn history_of_number(api: &Api, number: &str) -> Result<Vec<Value>> {
+    let all = api.get(&format!("/v1/revisions?object=number/%2B{}", &number[1..])).await?;
+    let revisions = all["items"].as_array().into_iter().flatten();
+    Ok(revisions.map(|it| json!([it["author"], it["text"]])).collect())
+}
+
 async fn a_new_menu_takes_calls_at_a_new_number(api: &Api, mesh: &Mesh) -> Result<()> {
     let numbers = |free_menu: Value, is_free: bool| {
         let mut items = vec![
@@ -156,9 +163,16 @@ async fn a_new_menu_takes_calls_at_a_new_number(api: &Api, mesh: &Mesh) -> Resul
     save(api, "calendar/office", "time_zone = 'Europe/Berlin'").await?;
     expect(put(api, "menu/sales", MENU, Some("")).await?, 200, r#""acme-sales""#)?;
     let line = format!("PUT /v1/telephony-numbers/{FREE_NUMBER}");
-    for menu in ["acme-line", "acme-sales"] {
+    for menu in ["acme-line", "acme-sales", "acme-sales"] {
         api.send(&line, &json!({ "menu": menu })).await?;
     }
+    let revision = |author: &str, menu: &str| json!([author, format!("menu = \"{menu}\"\n")]);
+    assert_eq!(
+        history_of_number(api, FREE_NUMBER).await?,
+        [revision("token:test", "acme-sales"), revision("token:test", "acme-line")]
+    );
+    assert_eq!(history_of_number(api, HOTLINE).await?, [revision("", "acme-line")]);
+    assert_eq!(object(api, "calendar/office").await?["used_by"], json!(["menu/acme-sales"]));
     tokio::time::timeout(Duration::from_secs(2), mesh.settled()).await??;
     assert_eq!(list().await?, numbers("acme-sales".into(), false));
     let callers = Callers::start(mesh, "iad1")?;

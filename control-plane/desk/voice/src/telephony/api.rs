@@ -16,9 +16,9 @@ use serde_json::{Map, Value};
 use super::content::{Content, Kind, invalid_at, parse_calendar};
 use super::control::{self, NO_QUORUM};
 use super::field_paths::first_word;
-use super::history;
 use super::snapshot::Snapshot;
 use super::write::{Edit, version_of};
+use super::{history, references};
 
 const PREVIEW_DAYS: u32 = 14;
 
@@ -71,6 +71,8 @@ struct TelephonyObject {
     version: String,
     /// The set of `meshctl apply` that owns it, which makes it read-only.
     set: Option<String>,
+    /// What uses a calendar, such as `queue/support`. Null for the other kinds.
+    used_by: Option<Vec<String>>,
 }
 
 async fn list(cx: Context, _: NoParams, _: Empty) -> Result<Telephony> {
@@ -96,6 +98,10 @@ async fn list(cx: Context, _: NoParams, _: Empty) -> Result<Telephony> {
     // A menu's URLs may hold tokens, and screening has the honeypots.
     let is_shown = |kind| is_admin || ![Kind::Menu, Kind::Screening].contains(&kind);
     for (kind, name, text) in snapshot.texts()?.into_iter().filter(|it| is_shown(it.0)) {
+        let used_by = match kind {
+            Kind::Calendar => Some(references::find_users(&cx, &snapshot, kind, name).await?),
+            _ => None,
+        };
         objects.push(TelephonyObject {
             kind,
             name: name.to_owned(),
@@ -103,6 +109,7 @@ async fn list(cx: Context, _: NoParams, _: Empty) -> Result<Telephony> {
             version: version_of(&text),
             set: snapshot.set_of(kind, name).map(str::to_owned),
             text,
+            used_by,
         });
     }
     let access = if problem.is_some() { TelephonyAccess::Read } else { TelephonyAccess::Write };

@@ -1,10 +1,10 @@
 //! The tenant's numbers, and the menus that they lead to.
 
 use anyhow::{Result, ensure};
-use desk_platform::Desk;
 use desk_platform::error::{conflict, invalid};
 use desk_platform::http::{Api, Context, Done, Empty, List, NoParams};
 use desk_platform::roles::Scope;
+use desk_platform::{Desk, revisions};
 use proto::apps::APP_PREFIX;
 use proto::control::allocate_number_request::Which;
 use proto::control::numbers_client::NumbersClient;
@@ -16,8 +16,8 @@ use proto::e164::E164;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::control;
 use super::snapshot::Snapshot;
+use super::{control, history};
 
 const OWN_MAX: usize = 1_000;
 const FREE_MAX: u32 = 50;
@@ -41,14 +41,26 @@ struct TelephonyNumber {
 
 async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<TelephonyNumber>> {
     let snapshot = Snapshot::fetch_with(&cx, ReadConsistency::Linearizable, FREE_MAX).await?;
-    let own = fetch_own(&cx, "").await?.into_iter().map(|number| {
-        let first = number.candidates.into_iter().min_by_key(|candidate| candidate.priority);
-        let menu = first.map(|it| it.app_id).filter(|app| snapshot.menus.contains_key(app));
-        TelephonyNumber { number: number.e164, menu, is_free: false }
+    let own = fetch_own(&cx, "").await?;
+    observe(&cx, &snapshot, &own).await?;
+    let own = own.iter().map(|number| TelephonyNumber {
+        number: number.e164.clone(),
+        menu: menu_of(number, &snapshot).map(str::to_owned),
+        is_free: false,
     });
     let free = snapshot.free_numbers.iter().cloned();
     let free = free.map(|number| TelephonyNumber { number, menu: None, is_free: true });
     Ok(Vec::from_iter(own.chain(free)).into())
+}
+
+fn menu_of<'a>(number: &'a Number, snapshot: &Snapshot) -> Option<&'a str> {
+    let first = number.candidates.iter().min_by_key(|candidate| candidate.priority)?;
+    Some(first.app_id.as_str()).filter(|app| snapshot.menus.contains_key(*app))
+}
+
+async fn observe(desk: &Desk, snapshot: &Snapshot, numbers: &[Number]) -> Result<()> {
+    let texts = numbers.iter().map(|it| history::of_number(&it.e164, menu_of(it, snapshot)));
+    history::observe_numbers(desk, snapshot.read_at, texts.collect()).await
 }
 
 async fn fetch_own(desk: &Desk, prefix: &str) -> Result<Vec<Number>> {
@@ -86,12 +98,15 @@ struct NumberTarget {
 
 async fn put(cx: Context, NumberName { number }: NumberName, input: NumberTarget) -> Result<Done> {
     let e164 = E164::parse(&number).map_err(|why| invalid("number", why))?.as_str().to_owned();
-    let Snapshot { tenant, menus, may_write, .. } = Snapshot::fetch(&cx).await?;
-    ensure!(may_write, control::read_only());
+    let snapshot = Snapshot::fetch(&cx).await?;
+    let tenant = snapshot.tenant.clone();
+    let menus = &snapshot.menus;
+    ensure!(snapshot.may_write, control::read_only());
     ensure!(menus.contains_key(&input.menu), invalid("menu", "is none of the tenant's menus"));
     let candidates = vec![RouteCandidate::new(&format!("{APP_PREFIX}{}", input.menu), 0, 1)];
     let options = control::write_options(false);
     let own = fetch_own(&cx, e164.trim_start_matches('+')).await?;
+    observe(&cx, &snapshot, &own).await?;
     if let Some(stored) = own.iter().find(|it| it.e164 == e164) {
         let has_only_menus = stored.candidates.iter().all(|it| menus.contains_key(&it.app_id));
         let detail = format!("{e164} leads to a trunk or a voice app");
@@ -116,5 +131,10 @@ async fn put(cx: Context, NumberName { number }: NumberName, input: NumberTarget
         let send = |channel, request| async { NumbersClient::new(channel).allocate(request).await };
         control::call(&cx, request, send).await?;
     }
-    cx.commit(cx.store.write().await?, "telephony.number", &e164).await
+    let (id, text) = history::of_number(&e164, Some(&input.menu));
+    let mut db = cx.store.write().await?;
+    if !revisions::is_current(&mut db, &id, text.as_deref()).await? {
+        history::record(&mut db, &id, &cx.principal.id, text.as_deref()).await?;
+    }
+    cx.commit(db, "telephony.number", &e164).await
 }

@@ -43,23 +43,34 @@ pub(super) fn check_menu(menu: &Menu, centre: Option<&Centre>) -> Result<()> {
     Ok(())
 }
 
+/// Returns the ids of the objects that name this one, such as `queue/support`.
+pub(super) async fn find_users(
+    desk: &Desk,
+    snapshot: &Snapshot,
+    kind: Kind,
+    name: &str,
+) -> Result<Vec<String>> {
+    let mut users = users_in_mesh(snapshot, kind, name);
+    for (_, document_kind, path) in IN_DOCUMENTS.into_iter().filter(|it| it.0 == kind) {
+        let mut db = desk.store.read().await?;
+        for document in Document::all(&mut db, DocumentKind(document_kind)).await? {
+            if has_name(&read_values(&document.text)?.into(), path, name) {
+                users.push(format!("{document_kind}/{}", document.name));
+            }
+        }
+    }
+    Ok(users)
+}
+
 pub(super) async fn check_unused(
     desk: &Desk,
     snapshot: &Snapshot,
     kind: Kind,
     name: &str,
 ) -> Result<()> {
-    let mut users = users_in_mesh(snapshot, kind, name);
-    for (_, document_kind, path) in IN_DOCUMENTS.into_iter().filter(|it| it.0 == kind) {
-        let mut db = desk.store.read().await?;
-        for document in Document::all(&mut db, DocumentKind(document_kind)).await? {
-            if has_name(&read_values(&document.text)?.into(), path, name) {
-                users.push(format!("{document_kind} {}", document.name));
-            }
-        }
-    }
+    let users = find_users(desk, snapshot, kind, name).await?.join(", ").replace('/', " ");
     if !users.is_empty() {
-        let detail = format!("{} {name} is used by {}", kind.name(), users.join(", "));
+        let detail = format!("{} {name} is used by {users}", kind.name());
         bail!(conflict("IN_USE", detail, "change those first"));
     }
     let is_last = kind == Kind::Queue && snapshot.centre.iter().all(|it| it.queues.len() == 1);
@@ -78,8 +89,8 @@ fn users_in_mesh(snapshot: &Snapshot, kind: Kind, name: &str) -> Vec<String> {
         let mut calendars = queue.steps.iter().map(|step| &step.calendar).chain([&queue.calendar]);
         kind == Kind::Calendar && calendars.any(|calendar| calendar == name)
     });
-    let queues = queues.map(|(queue, _)| format!("queue {queue}"));
-    menus.map(|(menu, _)| format!("menu {menu}")).chain(queues).collect()
+    let queues = queues.map(|(queue, _)| Kind::Queue.id(queue));
+    menus.map(|(menu, _)| Kind::Menu.id(menu)).chain(queues).collect()
 }
 
 fn has_name(value: &Value, path: &[&str], name: &str) -> bool {
