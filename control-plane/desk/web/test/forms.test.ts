@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { arrange, linksOf, replaceStep } from "../src/features/settings/diagram/graph";
 import { diff } from "../src/features/settings/editor/diff";
+import { describeChanges } from "../src/features/settings/editor/differences";
 import { findChoice, findSpec } from "../src/features/settings/form/fields";
 import { LAYOUTS } from "../src/features/settings/form/layouts";
 import {
@@ -103,6 +104,39 @@ test("a difference shows the changed lines and their neighbours", () => {
     ({ change, text }) => change[0] + text,
   );
   assert.deepEqual(shown, ["sa", "rb", "aB", "sc", "sd", "s…"]);
+});
+
+test("changes are described with the labels of the form", () => {
+  const t = (text: string, ...values: string[]) =>
+    text.replace(/\{(\d)\}/g, (_, at) => `${values[at]}`);
+  const describe = (form: string, before: Values, after: Values) =>
+    describeChanges(
+      before,
+      after,
+      { form, fields: fieldsOf(form) },
+      { t, languageName: (code) => `<${code}>` },
+    ).map(({ place, sentence }) => `${place.join(" > ")}: ${sentence}`);
+  const start = { say: { en: "Hello" }, keys: { 1: "sales" } };
+  assert.deepEqual(
+    describe(
+      "menu",
+      { languages: ["en", "es"], steps: { start, sales: { queue: "sales" } } },
+      { languages: ["es", "en"], steps: { start: { say: { en: "Hi" }, tries: 2 } } },
+    ),
+    [
+      "Languages: Changes the order.",
+      "Steps: Removes “sales”.",
+      "Steps > start > Prompt > <en>: Changes from “Hello” to “Hi”.",
+      "Steps > start > Keys > 1: Removes “sales”.",
+      "Steps > start > Play the prompt (times): Sets it to “2”.",
+    ],
+  );
+  assert.deepEqual(describe("queue", { steps: [{}] }, { steps: [{ skills: { tax: 2 } }] }), [
+    "Who answers > 1 > Skills > tax: Sets it to “2”.",
+  ]);
+  assert.deepEqual(describe("calendar", {}, { except: [{ days: "12-25" }] }), [
+    "Holidays and special days: Adds “Days: 12-25”.",
+  ]);
 });
 
 test("an untouched starter follows the languages, and an edited menu only loses prompts", () => {

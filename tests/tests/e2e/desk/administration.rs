@@ -18,7 +18,7 @@ use tests::desk::{Api, HOTLINE, TIMEOUT, init};
 use tests::scene::Scene;
 use tokio::net::UdpSocket;
 
-use super::page::{click, fill, open, open_row, submit};
+use super::page::{click, fill, open, open_row, press, submit};
 use super::telephony::{give_certificate, grant_role};
 use super::test_call::await_state;
 use crate::console::pages::{inspect, visit};
@@ -29,6 +29,8 @@ const WAV_HEADER_BYTES: usize = 44;
 const RTP_HEADER_BYTES: usize = 12;
 /// 20 ms of 16-bit samples.
 const FRAME_BYTES: usize = 320;
+const CTRL: u8 = 2;
+const SHIFT: u8 = 8;
 
 async fn start() -> Result<(Scene, Desk, Api, Browser)> {
     let plan = |plan: &mut Topology| {
@@ -61,6 +63,7 @@ fn an_administrator_routes_a_number_through_a_new_menu_without_a_shell() {
 
         add_a_skill_and_a_queue(&page).await?;
         add_hours(&page).await?;
+        apply_the_hours(&page, &api).await?;
         let prompt = Prompts::cut(8)?.file("/3.wav").context("no prompt")?;
         build_the_menu(&page, &prompt).await?;
         click(&page, "Assign a number").await?;
@@ -70,6 +73,7 @@ fn an_administrator_routes_a_number_through_a_new_menu_without_a_shell() {
         page.wait_for("!document.querySelector('dialog')").await?;
         let _waiting = call_the_queue(&scene, &prompt).await?;
         call_a_draft(&page, &browser, &scene, &api).await?;
+        undo_a_deleted_step(&page, &api).await?;
         call_on_a_holiday(&page, &scene).await?;
         // The draft's caller has hung up in a queue, and the first real one still waits.
         let now = jiff::Timestamp::now().as_millisecond();
@@ -78,6 +82,7 @@ fn an_administrator_routes_a_number_through_a_new_menu_without_a_shell() {
         await_ticket(&scene, "billing").await?;
         undo_the_holiday(&page, &api).await?;
         visit(&page, "desk-numbers", "/settings/numbers", r"Yours\s+acme-main-line").await?;
+        undo_the_menu_of_a_number(&page).await?;
         go(&page, "/start").await?;
         shows(&page, "5 of 10 done").await?;
 
@@ -102,8 +107,12 @@ pub(crate) async fn add_a_skill_and_a_queue(page: &Page) -> Result<()> {
     go(page, "/start").await?;
     page.click("[data-item=queues] a").await?;
     fill(page, "[name=name]", "billing").await?;
-    page.click("[name='steps.0.skills'] > .add").await?;
-    fill(page, "select[name='steps.0.skills:']", "invoices").await?;
+    fill(page, "[name='steps.0.skills'] > select.add", "new:").await?;
+    submit(page, "new-skill", &[("name", "refunds")]).await?;
+    page.wait_for("!document.querySelector('dialog')").await?;
+    page.click("[aria-label='Remove refunds']").await?;
+    fill(page, "[name='steps.0.skills'] > select.add", "invoices").await?;
+    page.wait_for("document.querySelector('.pair select').innerText.includes('refunds')").await?;
     fill(page, "[name=ring_s]", "0").await?;
     click(page, "Save").await?;
     page.wait_for("document.activeElement.matches('[name=ring_s][aria-invalid]')").await?;
@@ -124,7 +133,68 @@ pub(crate) async fn add_hours(page: &Page) -> Result<()> {
         page.click(".day :checked").await?;
     }
     shows(page, "Always open.*Open now").await?;
-    save(page, "Save").await
+    save(page, "Save").await?;
+    shows(page, "Apply office to queues.*billing.*support").await?;
+    page.click("dialog header button").await?;
+    shows(page, "Nothing uses these hours").await
+}
+
+async fn apply_the_hours(page: &Page, api: &Api) -> Result<()> {
+    go(page, "/start").await?;
+    shows(page, "2 of 10 done.*Nothing uses these hours").await?;
+    page.click("[data-item=hours] a").await?;
+    click(page, "Apply to queues").await?;
+    page.click("dialog [name=billing]").await?;
+    submit(page, "apply-hours", &[]).await?;
+    shows(page, r"Used by.*Queue\s+support").await?;
+    ensure!(text_of(api, "support").await?.contains("calendar = \"office\""));
+    ensure!(!text_of(api, "billing").await?.contains("calendar"));
+    go(page, "/start").await?;
+    shows(page, "3 of 10 done").await
+}
+
+async fn undo_a_deleted_step(page: &Page, api: &Api) -> Result<()> {
+    let step = "document.querySelector('[data-step=to-billing]')";
+    page.click("[data-step=to-billing]").await?;
+    click(page, "Delete step").await?;
+    shows(page, "choice · Key 2.*will lead to voicemail.*may still offer it: “Choose”").await?;
+    submit(page, "delete-step", &[]).await?;
+    page.wait_for(&format!("!{step} && document.activeElement.innerText === 'choice'")).await?;
+    press(page, "z", CTRL).await?;
+    page.wait_for(&format!("{step} && !document.querySelector('.topbar .badge')")).await?;
+    press(page, "Z", CTRL | SHIFT).await?;
+    page.wait_for(&format!("!{step}")).await?;
+
+    save(page, "Publish").await?;
+    click(page, "Versions").await?;
+    shows(page, r"Adds “to-billing”.*Keys › 2\s+Changes from “voicemail” to “to-billing”").await?;
+    inspect(page, "desk-menu-versions").await?;
+    page.click("dialog header button").await?;
+    page.click("[aria-label=Undo]").await?;
+    page.wait_for(step).await?;
+    save(page, "Publish").await?;
+    let text = text_of(api, "acme-main-line").await?;
+    ensure!(text.contains("2 = \"to-billing\""), "{text}");
+    Ok(())
+}
+
+async fn undo_the_menu_of_a_number(page: &Page) -> Result<()> {
+    let button = |text: &str| {
+        let row = format!(
+            "[...document.querySelectorAll('tr')].find((it) => it.innerText.includes('{NUMBER}'))"
+        );
+        format!(
+            "[...{row}.querySelectorAll('button')].find((it) => it.innerText === '{text}').click()"
+        )
+    };
+    page.run(&button("Choose a menu")).await?;
+    submit(page, "number", &[("menu", "acme-line")]).await?;
+    shows(page, &format!(r"\{NUMBER}\s+Yours\s+acme-line")).await?;
+    page.wait_for("!document.querySelector('dialog')").await?;
+    page.run(&button("Versions")).await?;
+    shows(page, r"Phone menu\s+Changes from “acme-line” to “acme-main-line”").await?;
+    click(page, "Restore this version").await?;
+    shows(page, &format!(r"\{NUMBER}\s+Yours\s+acme-main-line")).await
 }
 
 async fn build_the_menu(page: &Page, prompt: &[u8]) -> Result<()> {
@@ -253,13 +323,16 @@ async fn undo_the_holiday(page: &Page, api: &Api) -> Result<()> {
     visit(page, "desk-history", "/settings/history", "office").await?;
     click(page, "office").await?;
     click(page, "Versions").await?;
-    shows(page, "Version 2.*you.*− .*days").await?;
+    shows(page, r"Version 2.*you.*Holidays and special days\s+Removes “Days: ").await?;
+    page.click("dialog summary").await?;
+    shows(page, "− .*days").await?;
     inspect(page, "desk-versions").await?;
     click(page, "Restore this version").await?;
     shows(page, "Open now").await?;
     assert_eq!(text_of(api, "office").await?, "time_zone = \"UTC\"\n");
     go(page, "/settings/hours").await?;
     click(page, "Close now until").await?;
+    shows(page, "stay open as usual: billing").await?;
     submit(page, "close-now", &[]).await?;
     shows(page, r"office\s+Closed now").await
 }
@@ -279,7 +352,7 @@ async fn save_at_once(first: &Page, second: &Page, api: &Api) -> Result<()> {
     fill(first, "[name=wrap_s]", "44").await?;
     save(first, "Save").await?;
     click(second, "Save").await?;
-    shows(second, r"Somebody else has changed this.*− wrap_s = 44\s+\+ wrap_s = 33").await?;
+    shows(second, r"Somebody else has changed this.*Wrap-up time.*from “44” to “33”").await?;
     second.wait_for("document.querySelector('[name=wrap_s]').value === '33'").await?;
     inspect(second, "desk-conflict").await?;
     save(second, "Save my version").await?;

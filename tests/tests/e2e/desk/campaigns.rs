@@ -353,7 +353,7 @@ async fn create_in_page(page: &Page, api: &Api) -> Result<()> {
     click(page, "New campaign").await?;
     fill(page, "[name=name]", "renewals").await?;
     fill_toml(page, COMMON).await?;
-    click(page, "Edit as a form").await?;
+    click(page, "Edit as TOML").await?;
     fill(page, "[name=mode]", "preview").await?;
     inspect(page, "desk-campaign-form").await?;
     click(page, "Save").await?;

@@ -45,20 +45,22 @@ export function Form({ submit, isDangerous, isBlocked, confirms, onSubmit, child
   return (
     <form class="stack padded" onSubmit={handle}>
       {children}
-      {confirms && isSaved && (
-        <Callout tone="ok" icon="check">
-          {t("Saved.")}
-        </Callout>
-      )}
-      <Failure error={action.error} />
-      <button
-        type="submit"
-        class={`button large push ${isDangerous ? "destructive" : "primary"}`}
-        aria-disabled={action.isBusy || isBlocked}
-        disabled={isBlocked}
-      >
-        {submit}
-      </button>
+      <div class="form-footer">
+        {confirms && isSaved && (
+          <Callout tone="ok" icon="check">
+            {t("Saved.")}
+          </Callout>
+        )}
+        <Failure error={action.error} />
+        <button
+          type="submit"
+          class={`button large push ${isDangerous ? "destructive" : "primary"}`}
+          aria-disabled={action.isBusy || isBlocked}
+          disabled={isBlocked}
+        >
+          {submit}
+        </button>
+      </div>
     </form>
   );
 }
@@ -189,6 +191,7 @@ export const Choice = (props: {
   name: string;
   value: string;
   options: string[][];
+  required?: boolean;
   onChange?: (value: string) => void;
 }) => (
   <label class="field">
@@ -196,6 +199,7 @@ export const Choice = (props: {
     <select
       class="input"
       name={props.name}
+      required={props.required}
       onChange={({ currentTarget }) => props.onChange?.(currentTarget.value)}
     >
       {props.options.map(([value, text]) => (

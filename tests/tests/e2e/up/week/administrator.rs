@@ -92,8 +92,8 @@ pub(super) async fn add_a_mailbox_and_a_widget(company: &Company) -> Result<()> 
 pub(super) async fn write_an_article(Company { administrator: page, .. }: &Company) -> Result<()> {
     open(page, "/knowledge").await?;
     click(page, "New article").await?;
-    let fields =
-        [("name", "delivery"), ("purpose", "public"), ("title", TEXTS[1]), ("text", ARTICLE)];
+    page.click("dialog [name=purpose][value=public]").await?;
+    let fields = [("name", "delivery"), ("title", TEXTS[1]), ("text", ARTICLE)];
     submit(page, "week-article", &fields).await?;
     page.wait_for("!document.querySelector('dialog')").await?;
     shows(page, ARTICLE).await

@@ -333,7 +333,7 @@ function describeEntry(entry: Schemas["Entry"], nameOf: (id: string | null) => s
         icon: iconOf(entry.medium),
         tone: entry.state === "closed" ? "" : "busy",
         title: mediumName(entry),
-        text: entry.subject || entry.question || entry.preview,
+        text: entry.subject || entry.preview,
       };
   }
 }
@@ -407,11 +407,11 @@ export function CustomerPane({
         )}
       </header>
       {isExpected ? (
-        // biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls
-        <div class="scroll" tabIndex={0}>
-          <Loaded query={query}>
-            {(contact) => (
-              <>
+        <Loaded query={query}>
+          {(contact) => (
+            <>
+              {/* biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls */}
+              <div class="scroll" tabIndex={0}>
                 <Summary
                   contact={contact}
                   isLead={isLead}
@@ -424,14 +424,15 @@ export function CustomerPane({
                   )}
                 </Summary>
                 {children}
-                <section>
-                  <h3>{t("Timeline")}</h3>
-                  <Timeline key={contact.id} id={contact.id} />
-                </section>
-              </>
-            )}
-          </Loaded>
-        </div>
+              </div>
+              {/* biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls */}
+              <section class="scroll history" tabIndex={0}>
+                <h3>{t("Timeline")}</h3>
+                <Timeline key={contact.id} id={contact.id} />
+              </section>
+            </>
+          )}
+        </Loaded>
       ) : (
         <Empty icon="user" title={t("No customer")} />
       )}

@@ -1,16 +1,19 @@
 // The dialog that writes an article, or its draft.
 import { useState } from "preact/hooks";
 import { Callout, url } from "ui";
-import { ONCE } from "ui/query";
+import { asProblem, ONCE } from "ui/query";
 import { navigate } from "ui/router";
 import { request, type Schemas, useQuery } from "../../platform/api";
 import { Check, Choice, Field, FormDialog, type Values } from "../../platform/form";
-import { language, t } from "../../platform/language";
+import { languageName } from "../../platform/format";
+import { LANGUAGE_CODES, language, locale, t } from "../../platform/language";
 import { toName } from "../../platform/name";
 import { ActionsFields } from "../../records/conversations/actions";
+import { slugOf } from "./slug";
 import { ArticleText } from "./text";
 
 type Article = Schemas["Article"];
+type Purpose = Article["purpose"];
 
 export const purposeNames = () => ({
   public: t("For customers and the bot"),
@@ -26,6 +29,77 @@ export const findDraft = async (object: string) =>
 export const outdatedNotice = () =>
   t("The article has changed since its draft was saved. Compare them under Bot first.");
 
+async function isTaken(id: string) {
+  const drafts = await request("GET /v1/bot/drafts", { prefix: `article/${id}/` });
+  if (drafts.items.length > 0) return true;
+  return request("GET /v1/articles/{id}", { id }).then(
+    () => true,
+    (error) => (asProblem(error).status === 404 ? false : Promise.reject(error)),
+  );
+}
+
+/** Under a name that is taken, a new article would become a translation of the other one. */
+async function findFreeName(title: string) {
+  const slug = slugOf(title);
+  let name = slug;
+  for (let number = 2; await isTaken(name); number++) name = `${slug}-${number}`;
+  return name;
+}
+
+/** A new article has none chosen, so that it is neither hidden nor shown by oversight. */
+function PurposeField(props: { value?: Purpose; onChange: (purpose: Purpose) => void }) {
+  const hints = {
+    public: t("The bot may send it, and the help centre can show it."),
+    internal: t("Only your team finds it."),
+    reply: t("Agents insert it into their messages."),
+  };
+  return (
+    <fieldset>
+      <legend>{t("Use")}</legend>
+      <div class="purposes">
+        {(Object.entries(purposeNames()) as [Purpose, string][]).map(([purpose, name]) => (
+          <label key={purpose}>
+            <input
+              type="radio"
+              name="purpose"
+              value={purpose}
+              checked={purpose === props.value}
+              required
+              onChange={() => props.onChange(purpose)}
+            />
+            <span class="medium">{name}</span>
+            <span class="small secondary">{hints[purpose]}</span>
+          </label>
+        ))}
+      </div>
+    </fieldset>
+  );
+}
+
+const OTHER_LANGUAGE = "other";
+
+function LanguageField(props: { value: string; taken?: string; onChange: (code: string) => void }) {
+  const { value, taken, onChange } = props;
+  if (value === OTHER_LANGUAGE)
+    return <Field label={t("Language")} name="language" hint="sv, es-MX" required />;
+  const options = [...new Set([...LANGUAGE_CODES, value])]
+    .flatMap((code) => (code && code !== taken ? [[code, languageName(code)] as const] : []))
+    .sort(([, left], [, right]) => left.localeCompare(right, locale));
+  return (
+    <Choice
+      label={t("Language")}
+      name="language"
+      options={[
+        ...(value ? [] : [["", ""]]),
+        ...options.map((option) => [...option]),
+        [OTHER_LANGUAGE, t("Another language…")],
+      ]}
+      required
+      {...{ value, onChange }}
+    />
+  );
+}
+
 interface DialogProps {
   article?: Article;
   /** Without `article`, it adds a translation. */
@@ -34,7 +108,7 @@ interface DialogProps {
   /** What the bot should learn. It proposes a public draft. */
   initial?: { language: string; questions: string };
   /** The use of a new one. */
-  purpose?: Article["purpose"];
+  purpose?: Purpose;
   notice?: string;
   onSaved?: () => Promise<unknown>;
 }
@@ -73,12 +147,16 @@ export function ArticleDialog(props: DialogProps) {
   const own = draft?.article ?? article;
   const shown = own ?? source;
   const [purpose, setPurpose] = useState(
-    shown?.purpose ?? props.purpose ?? (initial ? "public" : "internal"),
+    shown?.purpose ?? props.purpose ?? (initial ? "public" : undefined),
   );
+  const [chosenLanguage, setLanguage] = useState(initial?.language ?? (source ? "" : language));
   const [actions, setActions] = useState(shown?.actions ?? {});
   const isSource = article ? article.is_source : !source;
   const save = async ({ text, has }: Values) => {
-    const params = { id: name ?? toName(text("name")), language: ownLanguage ?? text("language") };
+    const params = {
+      id: name ?? (toName(text("name")) || (await findFreeName(text("title")))),
+      language: ownLanguage ?? text("language"),
+    };
     const object = `article/${params.id}/${params.language}`;
     const body = {
       title: text("title"),
@@ -113,26 +191,13 @@ export function ArticleDialog(props: DialogProps) {
     >
       {props.notice && <Callout tone="warn">{props.notice}</Callout>}
       {draft?.is_outdated && <Callout tone="warn">{outdatedNotice()}</Callout>}
-      <div class="thirds">
-        {!name && <Field label={t("Name")} name="name" hint="returns-policy" required />}
+      <div class="article-heading">
+        <Field label={t("Title")} name="title" value={shown?.title} required />
         {!ownLanguage && (
-          <Field
-            label={t("Language")}
-            name="language"
-            value={initial?.language ?? (source ? "" : language)}
-            hint="en, es-MX, zh"
-            required
-          />
+          <LanguageField value={chosenLanguage} taken={source?.language} onChange={setLanguage} />
         )}
-        <Choice
-          label={t("Use")}
-          name="purpose"
-          value={purpose}
-          options={Object.entries(purposeNames())}
-          onChange={(chosen) => setPurpose(chosen as Article["purpose"])}
-        />
       </div>
-      <Field label={t("Title")} name="title" value={shown?.title} required />
+      <PurposeField value={purpose} onChange={setPurpose} />
       <ArticleText
         initial={shown?.text ?? ""}
         hint={
@@ -140,13 +205,15 @@ export function ArticleDialog(props: DialogProps) {
             public: t("The help centre reads it as Markdown. The bot sends plain text."),
             internal: undefined,
             reply: t("In a saved reply, {name} and {agent} are filled in."),
-          }[purpose]
+          }[purpose ?? "internal"]
         }
         isMarkdown={purpose === "public"}
       />
       {purpose === "public" && (
         <HelpCentreFields
-          language={ownLanguage ?? language}
+          language={
+            ownLanguage ?? (LANGUAGE_CODES.includes(chosenLanguage) ? chosenLanguage : language)
+          }
           category={shown?.category}
           isPublished={Boolean(own?.is_published)}
         />
@@ -172,6 +239,13 @@ export function ArticleDialog(props: DialogProps) {
           {t("How customers ask for it, one on each line. Twenty make the bot reliable.")}
         </span>
       </label>
+      {!name && (
+        <Field
+          label={t("Name")}
+          name="name"
+          hint={t("For its address. If you leave it empty, it is made from the title.")}
+        />
+      )}
       <Field label={t("Public page")} name="url" type="url" value={own?.url ?? ""} />
       <Check
         label={t("Save as a draft, which is tested and published under Bot")}

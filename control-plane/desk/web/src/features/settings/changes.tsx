@@ -1,15 +1,18 @@
 // The last changes of all settings. Each leads to its object, whose versions can be restored.
 import { Card, type Columns, Empty } from "ui";
+import { ONCE } from "ui/query";
 import { type Schemas, useQuery } from "../../platform/api";
 import { moment } from "../../platform/format";
 import { ListTable } from "../../platform/list";
 import { editHref } from "./collection";
+import { isRule } from "./documents";
 import { useAuthors } from "./editor/history";
 import { type Message, t } from "./language";
 
 const KINDS: Record<string, [Message, string]> = {
   channel: ["Channel", "/settings/channels"],
   flow: ["Flow", "/settings/flows"],
+  rule: ["Rule", "/settings/rules"],
   test: ["Tests", "/bot/tests"],
   connector: ["Connector", "/settings/integrations"],
   webhook: ["Webhook", "/settings/integrations"],
@@ -18,25 +21,43 @@ const KINDS: Record<string, [Message, string]> = {
   queue: ["Queue", "/settings/queues"],
   calendar: ["Opening hours", "/settings/hours"],
   menu: ["Phone menu", "/menus"],
+  number: ["Number", "/settings/numbers"],
   screening: ["Call screening", "/settings/screening"],
   centre: ["Skills", "/settings/skills"],
   campaign: ["Campaign", "/campaigns"],
 };
 
 function hrefOf(kind: string, name: string) {
+  if (kind === "settings" && name === "live") return "/live/rules";
   if (kind === "settings")
     return name === "workforce" ? "/workforce/settings" : `/settings/${name}`;
   if (kind === "campaign") return `/campaigns/${name}?edit=1`;
-  return KINDS[kind]?.[1] + editHref(kind, name);
+  return KINDS[kind]?.[1] + (kind === "number" ? "" : editHref(kind, name));
+}
+
+/** A rule is stored as a flow. After a deletion, the earlier text tells them apart. */
+function useObject({ object, text }: Schemas["Revision"]) {
+  const [kind = "", name = ""] = object.split("/");
+  const isFlow = kind === "flow";
+  const all = useQuery("GET /v1/revisions", isFlow && text === null ? { object } : null, ONCE);
+  const last = text ?? all.data?.items.find((it) => it.text !== null)?.text ?? "";
+  return { kind: isFlow && isRule({ text: last }) ? "rule" : kind, name };
+}
+
+const KindName = (revision: Schemas["Revision"]) =>
+  t(KINDS[useObject(revision).kind]?.[0] ?? "Settings");
+
+function ObjectLink(revision: Schemas["Revision"]) {
+  const { kind, name } = useObject(revision);
+  return <a href={hrefOf(kind, name)}>{name}</a>;
 }
 
 export function Changes() {
   const authorOf = useAuthors();
-  const split = (object: string) => object.split("/") as [string, string];
   const columns: Columns<Schemas["Revision"]> = {
     [t("Time")]: ({ created_at }) => moment(created_at),
-    [t("Kind")]: ({ object }) => t(KINDS[split(object)[0]]?.[0] ?? "Settings"),
-    [t("Name")]: ({ object }) => <a href={hrefOf(...split(object))}>{split(object)[1]}</a>,
+    [t("Kind")]: (revision) => <KindName {...revision} />,
+    [t("Name")]: (revision) => <ObjectLink {...revision} />,
     [t("Version")]: ({ text, number }) => (text === null ? t("Deleted") : number),
     [t("Changed by")]: authorOf,
   };

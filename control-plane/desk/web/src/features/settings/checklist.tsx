@@ -1,11 +1,12 @@
 // The checklist of a new deployment. Each item is done when the thing exists, whoever made it.
-import { Button, Card, Command, Icon, type IconName, Meter } from "ui";
+import { Button, Callout, Card, Command, Icon, type IconName, Meter } from "ui";
 import { useAction } from "ui/query";
 import { navigate } from "ui/router";
 import { type Body, refreshOperations, request, useQuery } from "../../platform/api";
 import { Failure, Loaded, Page } from "../../platform/page";
 import { command, useAgent } from "../../records/tickets/phone";
 import { TestCallLink } from "../../records/tickets/test-link";
+import { editHref } from "./collection";
 import { useTelephony } from "./form/sources";
 import { type Message, t } from "./language";
 import { useNumbers } from "./telephony/numbers";
@@ -117,15 +118,18 @@ interface RowProps {
   /** It is done, because the operator has declined emergency calls. */
   isDeclined: boolean;
   isSkipped: boolean;
+  /** A calendar that exists, although the item is not done. */
+  unusedCalendar?: string;
   onSkip: () => void;
 }
 
 function Row(props: RowProps) {
-  const { item, isDone, isDeclined, isSkipped } = props;
+  const { item, isDone, isDeclined, isSkipped, unusedCalendar } = props;
   const result = isDeclined
     ? ({ tone: "warn", icon: "alert", word: t("Declined") } as const)
     : ({ tone: "ok", icon: "check", word: t("Done") } as const);
-  const [icon, title, text, href]: [IconName, Message, Message, string?] = ITEMS[item];
+  const [icon, title, text, form]: [IconName, Message, Message, string?] = ITEMS[item];
+  const href = unusedCalendar ? `/settings/hours${editHref("calendar", unusedCalendar)}` : form;
   return (
     <li class="row wrap" data-item={item} data-done={isDone}>
       <span class={`avatar ${isDone ? result.tone : ""}`}>
@@ -140,6 +144,11 @@ function Row(props: RowProps) {
               : t(text)}
           </p>
         </div>
+        {unusedCalendar && (
+          <Callout tone="warn">
+            {t("Nothing uses these hours yet, so they have no effect.")}
+          </Callout>
+        )}
         {item === "call" && <TestCallButtons />}
         {item === "emergency" && !isDone && <ConnectCommand />}
         {item === "backup" && !isDone && <Command text="meshctl up --backup-to /mnt/backup" />}
@@ -167,9 +176,10 @@ export function StartPage() {
   const objects = useTelephony().data?.objects ?? [];
   const channels = useQuery("GET /v1/channels", {}).data?.items ?? [];
   const emergency = useQuery("GET /v1/emergency-numbers", {}).data?.status;
+  const calendars = objects.filter(({ kind }) => kind === "calendar");
   const done: Record<Item, unknown> = {
     call: query.data?.has_call,
-    hours: objects.some(({ kind }) => kind === "calendar"),
+    hours: calendars.some(({ used_by }) => used_by?.length),
     queues: objects.filter(({ kind }) => kind === "queue").length > 1,
     greeting: query.data?.has_changed_menu,
     colleagues: useQuery("GET /v1/users", {}).data?.items[1],
@@ -220,6 +230,9 @@ export function StartPage() {
                     isDone={Boolean(done[item])}
                     isDeclined={item === "emergency" && emergency === "declined"}
                     isSkipped={skipped.includes(item)}
+                    unusedCalendar={
+                      item === "hours" && !done.hours ? calendars[0]?.name : undefined
+                    }
                     onSkip={() => toggle(item)}
                   />
                 ))}

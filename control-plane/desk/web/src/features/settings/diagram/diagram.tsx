@@ -1,6 +1,6 @@
 // The editor of menus and flows: the diagram, and beside it the form of the selected step.
 import { useContext, useEffect, useRef, useState } from "preact/hooks";
-import { Button, type Children, type IconName } from "ui";
+import { Button, type Children, dialog, type IconName } from "ui";
 import type { BodyProps } from "../editor/sections";
 import { FieldError, FormContext, Labelled, useError } from "../form/context";
 import { Options } from "../form/controls";
@@ -8,7 +8,8 @@ import { Folded, Grid } from "../form/field";
 import { asText, asValues, type Fields, type Json, type Values, withKey } from "../form/shape";
 import { type Message, t } from "../language";
 import { Canvas, type StepView } from "./canvas";
-import { type ExitsOf, linksOf, replaceStep, START, unusedName } from "./graph";
+import { DeletionDialog } from "./deletion";
+import { type ExitsOf, exitsTo, linksOf, replaceStep, START, unusedName } from "./graph";
 
 export interface StepKind {
   title: Message;
@@ -23,6 +24,8 @@ export interface Grammar {
   kinds: Record<string, StepKind>;
   kindOf: (step: Values, name: string) => string;
   summaryOf: (step: Values) => string;
+  /** What a step says or asks before the customer chooses. */
+  promptOf: (step: Values) => string;
   exitsOf: ExitsOf;
   /** The top-level fields that are not folded. */
   keys: string;
@@ -176,6 +179,17 @@ export function Diagram(props: BodyProps & { grammar: Grammar }) {
     props.onUpdate("steps", (it) => change(asValues(it)));
   const replace = (name: string, newName?: string) =>
     changeSteps((it) => replaceStep(it, grammar.exitsOf, name, newName));
+  const remove = (name: string) => {
+    const exits = exitsTo(steps, grammar.exitsOf, name);
+    const onDelete = (prompting = START) => {
+      replace(name);
+      select(prompting);
+    };
+    if (exits.length === 0) return onDelete();
+    dialog.set(
+      <DeletionDialog {...{ name, steps, exits, onDelete }} promptOf={grammar.promptOf} />,
+    );
+  };
   /** The new step leads on to the one whose place it takes. */
   const add = (kind: string, link: (name: string) => void, next: string) => {
     const { initial, keys = "" } = grammar.kinds[kind] ?? {};
@@ -223,6 +237,7 @@ export function Diagram(props: BodyProps & { grammar: Grammar }) {
             >
               {t("General")}
             </button>
+            {props.undoButtons}
             <span class="small secondary">
               {t("Select a step to change it, or to add one after it.")}
             </span>
@@ -249,13 +264,7 @@ export function Diagram(props: BodyProps & { grammar: Grammar }) {
                   }}
                 />
                 {selected !== START && (
-                  <Button
-                    kind="danger push"
-                    onClick={() => {
-                      replace(selected);
-                      select(START);
-                    }}
-                  >
+                  <Button kind="danger push" onClick={() => remove(selected)}>
                     {t("Delete step")}
                   </Button>
                 )}

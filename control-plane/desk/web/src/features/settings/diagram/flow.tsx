@@ -72,6 +72,7 @@ const SHARED = {
   kinds: KINDS,
   advanced: "branches timeout_minutes otherwise",
   kindOf,
+  promptOf: (step: Values) => inOneLanguage(step.ask ?? step.say),
   exitsOf: (step: Values) => [
     ...asList(step.branches).map((_, index) => ({
       label: t("Branch {0}", index + 1),

@@ -43,6 +43,20 @@ export const linksOf = (steps: Values, exitsOf: ExitsOf): Link[] =>
     }),
   );
 
+/** Returns the step to which the links lead once this one is deleted. */
+export function successorOf(steps: Values, name: string) {
+  const next = asText(asValues(steps[name]).next);
+  return next && next !== name ? next : undefined;
+}
+
+/** Returns the exits of the other steps that lead to one. */
+export const exitsTo = (steps: Values, exitsOf: ExitsOf, name: string) =>
+  Object.entries(withKey(steps, name, undefined)).flatMap(([from, step]) =>
+    exitsOf(asValues(step))
+      .filter(({ path }) => read(step, path) === name)
+      .map((exit) => ({ from, ...exit })),
+  );
+
 /** Renames a step and the links to it. Without a new name, it removes the step, and they lead to its next. */
 export function replaceStep(
   steps: Values,
@@ -50,8 +64,7 @@ export function replaceStep(
   name: string,
   newName?: string,
 ): Values {
-  const next = asText(asValues(steps[name]).next);
-  const target = newName ?? (next && next !== name ? next : undefined);
+  const target = newName ?? successorOf(steps, name);
   const relink = (step: Json) =>
     exitsOf(asValues(step))
       .filter(({ path }) => read(step, path) === name)

@@ -55,8 +55,10 @@ function Prompts(props: {
   ));
 }
 
+const promptOf = (step: Values) => inOneLanguage(step.say) || (step.play ? t("Audio file") : "");
+
 function summaryOf(step: Values) {
-  const prompt = inOneLanguage(step.say) || (step.play ? t("Audio file") : "");
+  const prompt = promptOf(step);
   const language = step.language && languageName(asText(step.language));
   return [
     step.queue,
@@ -143,7 +145,7 @@ export function MenuDiagram(props: BodyProps) {
   };
   const isWaiting = (name: string) => steps.some(({ wait }) => wait === name);
   const grammar: Grammar = {
-    ...{ summaryOf, exitsOf, keys: "languages", advanced: "language calendar closed" },
+    ...{ summaryOf, promptOf, exitsOf, keys: "languages", advanced: "language calendar closed" },
     kinds: {
       ...kinds,
       wait: { title: "While waiting", icon: "snooze", keys: "say keys seconds", initial: {} },

@@ -18,6 +18,8 @@ export interface Opened extends Found {
   draft: Draft;
   /** What applies for the top-level keys that the text lacks. */
   defaults: Values;
+  /** The draft is the last version of an object that was deleted. */
+  wasDeleted: boolean;
 }
 
 export async function convert(text: string, values?: Values): Promise<Draft> {

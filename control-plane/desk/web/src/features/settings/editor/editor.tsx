@@ -14,6 +14,7 @@ import { type Fields, formFields, type Json, type Values, withKey } from "../for
 import { reword } from "../form/wording";
 import { type Message, t } from "../language";
 import { backendOf, type Kind } from "./backends";
+import type { Subject } from "./differences";
 import {
   convert,
   type Draft,
@@ -23,10 +24,11 @@ import {
   refreshLists,
   useDraft,
 } from "./draft";
-import { Difference, HistoryDialog } from "./history";
+import { Comparison, HistoryDialog } from "./history";
 import { useLeavingQuestion } from "./leaving";
 import { SecretFields, secretsOf, toWrite } from "./secrets";
 import { type BodyProps, Sections } from "./sections";
+import { UndoButtons, useUndo } from "./undo";
 
 /** Long enough for a render and its effects. */
 const REVEAL_DELAY_MS = 120;
@@ -49,6 +51,7 @@ export interface EditorProps {
   canDelete?: boolean;
   /** Where to go after the first saving. */
   hrefOf?: (name: string) => string;
+  onCreated?: (name: string) => void;
   tools?: (draft: Draft) => Children;
   /** A pane beside the editor. */
   side?: (draft: Draft, name: string) => Children;
@@ -117,7 +120,8 @@ function TomlView({ text, onChange }: { text: string; onChange: (text: string) =
 
 type State = ReturnType<typeof useDraft>;
 
-function Conflict({ state, onOverwrite }: { state: State; onOverwrite: () => void }) {
+function Conflict(props: { state: State; subject: Subject; onOverwrite: () => void }) {
+  const { state, subject, onOverwrite } = props;
   if (!state.conflict) return null;
   const { found, mine, isPending } = state.conflict;
   const theirs = (isPending && found.pending) || found.stored;
@@ -129,7 +133,7 @@ function Conflict({ state, onOverwrite }: { state: State; onOverwrite: () => voi
           : t("Somebody else has deleted this meanwhile.")}
       </b>
       <p>{t("Your input is still here. Saving it would make these changes to their version:")}</p>
-      <Difference before={theirs?.text ?? ""} after={mine} />
+      <Comparison subject={subject} before={theirs?.text ?? ""} after={mine} />
       <div class="row end wrap">
         <Button onClick={state.discard}>{t("Use their version")}</Button>
         <Button kind="danger" onClick={onOverwrite}>
@@ -207,6 +211,7 @@ function useSaving(props: EditorProps, state: State, onSaved: () => void) {
     if (!props.newTitle || !props.hrefOf) return;
     created.add(`${props.kind}/${name}`);
     navigate(props.hrefOf(name));
+    props.onCreated?.(name);
   };
   /** A diagram first has to open the form that the field is in. */
   const reveal = (opener: string, field: string) => {
@@ -265,6 +270,11 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
       const empty = { string: "", number: null }[typeof opened.defaults[key] as string];
       return { ...it, values: withKey(it.values, key, change(it.values[key]) ?? empty) };
     });
+  const undoing = useUndo(
+    draft.values,
+    (values) => state.setDraft((it) => ({ ...it, values })),
+    state.isBusy,
+  );
   const body: BodyProps = {
     ...{ form, fields, values, storedName, onUpdate: update },
     onChange: (key, value) => update(key, () => value),
@@ -282,6 +292,7 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
   const history = (
     <HistoryDialog
       object={`${kind}/${name}`}
+      subject={{ form, fields }}
       current={stored?.text ?? ""}
       restore={isReadOnly ? undefined : state.restore}
     />
@@ -306,19 +317,28 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
         <h1 class="truncate">{title}</h1>
         {isEdited && <Badge tone="warn" word={t("Draft")} />}
         <span class="row push wrap">
-          <Button kind={draft.isText ? "pressed" : "quiet"} onClick={state.switchView}>
-            {draft.isText ? t("Edit as a form") : t("Edit as TOML")}
-          </Button>
           {!newTitle && (
-            <Button icon="undo" onClick={() => dialog.set(history)}>
+            <Button icon="log" onClick={() => dialog.set(history)}>
               {t("Versions")}
             </Button>
           )}
           {props.tools?.(draft)}
+          <button
+            type="button"
+            class="switch"
+            role="switch"
+            aria-checked={draft.isText}
+            onClick={state.switchView}
+          >
+            {t("Edit as TOML")}
+          </button>
         </span>
       </header>
       <ReadOnlyNotice {...opened} />
       <PendingNotice pending={state.pending} />
+      {opened.wasDeleted && !stored && !state.pending && (
+        <p class="notice row warn">{t("This was deleted. Save it to restore it.")}</p>
+      )}
       <form
         ref={page}
         class="editor-form"
@@ -336,9 +356,9 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
         }}
       >
         <FormContext value={{ error }}>
-          <Conflict state={state} onOverwrite={() => save(true)} />
+          <Conflict state={state} subject={{ form, fields }} onOverwrite={() => save(true)} />
           {Diagram && !draft.isText ? (
-            <Diagram {...body} isReadOnly={isReadOnly} />
+            <Diagram {...body} isReadOnly={isReadOnly} undoButtons={<UndoButtons {...undoing} />} />
           ) : (
             // biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls
             <div class="editor-body scroll" tabIndex={0}>
@@ -439,7 +459,10 @@ async function open({
   const text = kept?.text ?? (canDelete ? await findDeleted(`${kind}/${name}`) : undefined);
   let draft = await convert(text ?? preset);
   if (text == null && initial) draft = await convert(draft.text, { ...draft.values, ...initial });
-  return { ...found, draft, defaults: defaults ? (await convert(defaults)).values : {} };
+  return {
+    ...{ ...found, draft, wasDeleted: !kept && text != null },
+    defaults: defaults ? (await convert(defaults)).values : {},
+  };
 }
 
 /** It reads its object once, so give each object an editor of its own by `key`. */

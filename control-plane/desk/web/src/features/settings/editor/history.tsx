@@ -1,12 +1,14 @@
 // The earlier versions of an object, and how two versions differ.
-import { useState } from "preact/hooks";
-import { Button, closeDialog, Dialog, Empty, Scroll } from "ui";
+import { useEffect, useState } from "preact/hooks";
+import { Button, closeDialog, Dialog, Empty, Scroll, Skeleton } from "ui";
 import { ONCE, useAction } from "ui/query";
 import { type Schemas, useQuery, useUserNames } from "../../../platform/api";
-import { moment } from "../../../platform/format";
+import { languageName, moment } from "../../../platform/format";
 import { Failure, Loaded } from "../../../platform/page";
 import { t } from "../language";
 import { diff } from "./diff";
+import { type Change, describeChanges, type Subject } from "./differences";
+import { convert } from "./draft";
 
 type Revision = Schemas["Revision"];
 
@@ -29,6 +31,42 @@ export function Difference({ before, after }: { before: string; after: string })
   );
 }
 
+/** Says in words what turns one text into another, above the lines that differ. */
+export function Comparison(props: { subject: Subject; before: string; after: string }) {
+  const { subject, before, after } = props;
+  const [changes, setChanges] = useState<Change[]>();
+  useEffect(() => {
+    let isCurrent = true;
+    setChanges(undefined);
+    Promise.all([convert(before), convert(after)])
+      .then(([old, now]) => describeChanges(old.values, now.values, subject, { t, languageName }))
+      // The lines are shown instead.
+      .catch(() => [])
+      .then((found) => isCurrent && setChanges(found));
+    return () => {
+      isCurrent = false;
+    };
+  }, [before, after]);
+  if (!changes) return <Skeleton label={t("Loading")} />;
+  if (changes.length === 0) return <Difference before={before} after={after} />;
+  return (
+    <>
+      <ul class="stack tight change-list">
+        {changes.map(({ place, sentence }, index) => (
+          <li key={index}>
+            <b>{place.join(" › ")}</b>
+            <p class="secondary">{sentence}</p>
+          </li>
+        ))}
+      </ul>
+      <details class="folded">
+        <summary>{t("Show as TOML")}</summary>
+        <Difference before={before} after={after} />
+      </details>
+    </>
+  );
+}
+
 export function useAuthors() {
   const nameOf = useUserNames();
   return ({ author }: Revision) => {
@@ -39,13 +77,15 @@ export function useAuthors() {
 
 interface HistoryProps {
   object: string;
+  subject: Subject;
   /** The stored text, which is empty after a deletion. */
   current: string;
   /** Without it, the versions can only be read. */
   restore?: (text: string) => Promise<unknown>;
 }
 
-function Versions({ revisions, current, restore }: HistoryProps & { revisions: Revision[] }) {
+function Versions(props: HistoryProps & { revisions: Revision[] }) {
+  const { revisions, subject, current, restore } = props;
   const authorOf = useAuthors();
   const action = useAction();
   const earlier = revisions.find(({ text }) => text !== null && text !== current);
@@ -53,40 +93,44 @@ function Versions({ revisions, current, restore }: HistoryProps & { revisions: R
   const text = chosen?.text;
   if (!chosen) return <Empty icon="undo" title={t("It has not been changed yet")} />;
   return (
-    <div class="versions padded">
-      <ol class="stack tight">
-        {revisions.map((revision) => (
-          <li key={revision.number}>
-            <button
-              type="button"
-              aria-pressed={revision === chosen}
-              onClick={() => setChosen(revision)}
-            >
-              <b>{revision.text === null ? t("Deleted") : t("Version {0}", revision.number)}</b>
-              <span class="small secondary">
-                {moment(revision.created_at)}, {authorOf(revision)}
-              </span>
-            </button>
-          </li>
-        ))}
-      </ol>
-      <div class="stack">
-        <p class="secondary">
-          {t("Restoring this version makes these changes. Secrets stay as they are.")}
-        </p>
-        <Difference before={current} after={text ?? ""} />
-        <Failure error={action.error} />
-        {restore && typeof text === "string" && text !== current && (
+    <>
+      <div class="versions padded">
+        <ol class="stack tight">
+          {revisions.map((revision) => (
+            <li key={revision.number}>
+              <button
+                type="button"
+                aria-pressed={revision === chosen}
+                onClick={() => setChosen(revision)}
+              >
+                <b>{revision.text === null ? t("Deleted") : t("Version {0}", revision.number)}</b>
+                <span class="small secondary">
+                  {moment(revision.created_at)}, {authorOf(revision)}
+                </span>
+              </button>
+            </li>
+          ))}
+        </ol>
+        <div class="stack">
+          <p class="secondary">
+            {t("Restoring this version makes these changes. Secrets stay as they are.")}
+          </p>
+          <Comparison subject={subject} before={current} after={text ?? ""} />
+        </div>
+      </div>
+      {restore && typeof text === "string" && text !== current && (
+        <div class="form-footer">
+          <Failure error={action.error} />
           <Button
-            kind="primary push"
+            kind="large primary push"
             icon="undo"
             onClick={() => action.run(() => restore(text).then(closeDialog))}
           >
             {t("Restore this version")}
           </Button>
-        )}
-      </div>
-    </div>
+        </div>
+      )}
+    </>
   );
 }
 

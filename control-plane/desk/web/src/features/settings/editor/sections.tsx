@@ -19,6 +19,8 @@ export interface BodyProps {
   /** The stored object's name. */
   storedName?: string;
   isReadOnly?: boolean;
+  /** For the toolbar of a diagram. */
+  undoButtons?: Children;
 }
 
 export function Sections({ form, fields, values, onChange, nameField, secretFields }: BodyProps) {

@@ -58,7 +58,7 @@ export function Reference(props: {
   const kinds = Object.entries(source === "step" ? (steps?.kinds ?? {}) : {});
   return (
     <select class="input" value={value} onChange={choose} {...attributes}>
-      <option value="">{props.empty}</option>
+      {(props.empty || !value) && <option value="">{props.empty}</option>}
       {value && !Object.hasOwn(options, value) && <option value={value}>{missing}</option>}
       <Options of={options} />
       {kinds.length > 0 && (

@@ -37,6 +37,7 @@ import {
   type Values,
   withKey,
 } from "./shape";
+import { AddSkill } from "./skills";
 import { DaysField, WeekField } from "./times";
 
 /** Of more entries, each is folded at first. */
@@ -206,6 +207,7 @@ function MapField(props: CollectionProps) {
   const values = asValues(props.value);
   const newKey =
     (control === "digits" && [..."1234567890"].find((digit) => !(digit in values))) || "";
+  const add = (key: string) => onChange({ ...values, [key]: initialValue(shape.item) });
   // Objects sort keys that are numbers, so a renamed entry would move away from the focus.
   const order = useRef<string[]>([]);
   order.current = [...new Set([...order.current, ...Object.keys(values)])].filter((it) =>
@@ -250,11 +252,10 @@ function MapField(props: CollectionProps) {
           </div>
         );
       })}
-      {!Object.hasOwn(values, "") && (
-        <AddButton
-          {...props}
-          onClick={() => onChange({ ...values, [newKey]: initialValue(shape.item) })}
-        />
+      {keySource === "skill" ? (
+        <AddSkill taken={Object.keys(values)} onAdd={add} />
+      ) : (
+        !Object.hasOwn(values, "") && <AddButton {...props} onClick={() => add(newKey)} />
       )}
     </Group>
   );

@@ -132,3 +132,9 @@ export function withKey(values: Values, key: string, value: Json): Values {
 
 export const renameKey = (values: Values, from: string, to: string): Values =>
   Object.fromEntries(Object.entries(values).map(([key, it]) => [key === from ? to : key, it]));
+
+/** Returns JSON that does not depend on the order of keys. */
+export const canonical = (value: Json): string =>
+  JSON.stringify(value, (_, it) =>
+    it?.constructor === Object ? Object.fromEntries(Object.entries(it).sort()) : it,
+  );

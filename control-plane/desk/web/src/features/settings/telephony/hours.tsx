@@ -1,6 +1,6 @@
 // Opening hours and holidays, with a preview of the coming days.
 import { useEffect, useState } from "preact/hooks";
-import { Badge, Button, Card, dialog, Status } from "ui";
+import { Badge, Button, Callout, Card, dialog, Status } from "ui";
 import { ONCE } from "ui/query";
 import { can, type Reply, refreshOperations, request, useQuery } from "../../../platform/api";
 import { type Values as Entered, Field, FormDialog } from "../../../platform/form";
@@ -10,6 +10,7 @@ import { backendOf } from "../editor/backends";
 import { convert, type Draft, textOf } from "../editor/draft";
 import { asList, asText } from "../form/shape";
 import { t } from "../language";
+import { ApplyDialog, UsedBy, useQueues, useQueuesWithoutHours } from "./calendar-use";
 import { type TelephonyObject, useTelephonyList } from "./list";
 
 const PREVIEW_DELAY_MS = 300;
@@ -64,7 +65,8 @@ function Now({ text }: { text: string }) {
   return preview && <Status {...stateOf(preview.is_open)} />;
 }
 
-function ClosingDialog({ name, text, values, version }: TelephonyObject) {
+function ClosingDialog({ name, text, values, version, used_by }: TelephonyObject) {
+  const staying = useQueues().flatMap((it) => (it.values.calendar === name ? [] : it.name));
   // Swedish dates are those of ISO 8601.
   const today = new Date().toLocaleDateString("sv", {
     timeZone: asText(values.time_zone) || "UTC",
@@ -84,6 +86,17 @@ function ClosingDialog({ name, text, values, version }: TelephonyObject) {
       isDangerous
       onSubmit={close}
     >
+      {used_by?.length === 0 && (
+        <Callout tone="warn">{t("Nothing uses these hours yet, so they have no effect.")}</Callout>
+      )}
+      {staying.length > 0 && (
+        <Callout tone="warn">
+          {t(
+            "These queues do not use these hours, and stay open as usual: {0}",
+            staying.join(", "),
+          )}
+        </Callout>
+      )}
       <Field
         label={t("Last closed day")}
         name="last"
@@ -98,6 +111,10 @@ function ClosingDialog({ name, text, values, version }: TelephonyObject) {
 
 export function HoursPage() {
   const list = useTelephonyList();
+  const queues = useQueuesWithoutHours();
+  const isFirst = !useQueues().some(({ values }) => values.calendar);
+  const offerToApply = (calendar: string) =>
+    isFirst && queues.length > 0 && dialog.set(<ApplyDialog {...{ calendar, queues }} />);
   const initial = { time_zone: timeZone, hours: "mon-fri 09:00-17:00" };
   return (
     <Collection
@@ -113,6 +130,10 @@ export function HoursPage() {
         [t("Status")]: ({ text }) => <Now key={text} text={text} />,
         [t("Weekly hours")]: ({ values }) => asText(values.hours) || t("Always open"),
         [t("Time zone")]: ({ values }) => asText(values.time_zone),
+        [t("Used by")]: ({ used_by }) =>
+          used_by?.map((id) => id.split("/")[1]).join(", ") || (
+            <Status tone="warn" word={t("Not used")} />
+          ),
         ...list.setColumn,
         [`#${t("Action")}`]: (row) =>
           !row.set &&
@@ -135,7 +156,15 @@ export function HoursPage() {
             ]
           : []
       }
-      editor={() => ({ aside: ({ draft }) => <Preview draft={draft} /> })}
+      editor={() => ({
+        onCreated: offerToApply,
+        aside: ({ draft, storedName }) => (
+          <>
+            {storedName && <UsedBy calendar={storedName} />}
+            <Preview draft={draft} />
+          </>
+        ),
+      })}
     />
   );
 }

@@ -6,12 +6,29 @@ import { type Reply, refreshOperations, request, useQuery } from "../../../platf
 import { Choice, FormDialog, type Values } from "../../../platform/form";
 import { Loaded } from "../../../platform/page";
 import { editHref } from "../collection";
+import { convert } from "../editor/draft";
+import { HistoryDialog } from "../editor/history";
+import { asText } from "../form/shape";
 import { useOptions } from "../form/sources";
 import { t } from "../language";
 
 type PhoneNumber = Reply<"GET /v1/telephony-numbers">["items"][0];
 
 export const useNumbers = () => useQuery("GET /v1/telephony-numbers", {}, ONCE);
+
+async function assign(number: string, menu: string) {
+  await request("PUT /v1/telephony-numbers/{number}", { number }, { menu });
+  refreshOperations("GET /v1/telephony-numbers");
+}
+
+const NumberHistory = ({ number, menu }: PhoneNumber) => (
+  <HistoryDialog
+    object={`number/${number}`}
+    subject={{ form: "number", fields: { menu: { type: "string" } } }}
+    current={menu ? `menu = "${menu}"\n` : ""}
+    restore={async (text) => assign(number, asText((await convert(text)).values.menu))}
+  />
+);
 
 /** Without a number, it proposes one that has no menu. */
 function AssignDialog(props: { number?: string; menu?: string | null }) {
@@ -22,11 +39,7 @@ function AssignDialog(props: { number?: string; menu?: string | null }) {
     menu ? t("{0}, now leads to {1}", number, menu) : number,
   ]);
   const number = props.number ?? all.find(({ menu }) => !menu)?.number ?? "";
-  const save = async ({ text }: Values) => {
-    const chosen = { number: text("number") };
-    await request("PUT /v1/telephony-numbers/{number}", chosen, { menu: text("menu") });
-    refreshOperations("GET /v1/telephony-numbers");
-  };
+  const save = ({ text }: Values) => assign(text("number"), text("menu"));
   return (
     <FormDialog title={t("Assign a number")} submit={t("Save")} onSubmit={save}>
       <Choice label={t("Number")} name="number" value={number} options={numbers} />
@@ -53,7 +66,12 @@ export function Numbers() {
     [t("Status")]: ({ is_free }) => (is_free ? t("Free to take") : t("Yours")),
     [t("Phone menu")]: ({ menu }) => menu && <a href={`/menus${editHref("menu", menu)}`}>{menu}</a>,
     [`#${t("Action")}`]: (row) => (
-      <Button onClick={() => dialog.set(<AssignDialog {...row} />)}>{t("Choose a menu")}</Button>
+      <span class="row end">
+        {!row.is_free && (
+          <Button onClick={() => dialog.set(<NumberHistory {...row} />)}>{t("Versions")}</Button>
+        )}
+        <Button onClick={() => dialog.set(<AssignDialog {...row} />)}>{t("Choose a menu")}</Button>
+      </span>
     ),
   };
   const empty = (

@@ -1,5 +1,5 @@
 // The menu that a new one begins as. Its prompts are in the callers' languages, and model-translated.
-import { asValues, type Json, type Values, withKey } from "../form/shape";
+import { asValues, canonical, type Json, type Values, withKey } from "../form/shape";
 
 const KEYS_MAX = 9;
 
@@ -149,11 +149,6 @@ export function starterMenu(
   const [first = ""] = Object.keys(steps);
   return { languages, lookup, steps: { start: steps[first], ...withKey(steps, first, undefined) } };
 }
-
-const canonical = (value: Json): string =>
-  JSON.stringify(value, (_, it) =>
-    it?.constructor === Object ? Object.fromEntries(Object.entries(it).sort()) : it,
-  );
 
 /** A menu that is still the starter is made again. Any other loses the prompts of removed languages. */
 export function changeLanguages(

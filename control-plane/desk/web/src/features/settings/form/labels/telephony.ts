@@ -10,11 +10,9 @@ export const TELEPHONY: Specs = {
   },
   "queue.steps.skills": {
     label: "Skills",
-    hint: "Create them in Settings, Skills.",
     key: "Skill",
     item: "Lowest level",
     keySource: "skill",
-    add: "Add a skill",
   },
   after_s: { label: "Joins in after (seconds)", example: "0" },
   "queue.steps.calendar": { label: "Only during", source: "calendar", empty: "Always" },
@@ -59,6 +57,7 @@ export const TELEPHONY: Specs = {
   "centre.channels": { label: "Work at the same time", key: "During", keySource: "medium" },
   blocks: { label: "No offers of", source: "medium" },
 
+  "number.menu": "Phone menu",
   languages: { label: "Languages", source: "language", hint: "A call begins in the first." },
   "menu.lookup": { label: "Look up the caller at", control: "url" },
   steps: "Steps",
