@@ -88,6 +88,15 @@ function bundleFiles(source, entry, options = {}) {
 const bundle = (source, entry) => Object.values(bundleFiles(source, entry)).join("");
 
 /**
+ * Removes the custom properties that a style sheet never reads.
+ * @param {string} css
+ */
+const withoutUnusedTokens = (css) =>
+  css.replace(/(?<=[{;]\s*)(--[\w-]+):[^;}]*;?/g, (all, name) =>
+    css.includes(`var(${name})`) ? all : "",
+  );
+
+/**
  * Returns the workspace, the administration pages and the code that they share. A page that was
  * opened before an upgrade cannot link the new administration pages, and so asks for a reload.
  */
@@ -179,7 +188,7 @@ function distribution() {
   const widgetFiles = {
     [`${DESK}/dist/widget.js`]: bundle(DESK, "widget/widget.ts"),
     [`${DESK}/dist/chat.js`]: bundle(DESK, "widget/chat.ts"),
-    [`${DESK}/dist/chat.css`]: bundle(DESK, "widget/chat.css"),
+    [`${DESK}/dist/chat.css`]: withoutUnusedTokens(bundle(DESK, "widget/chat.css")),
     [`${DESK}/dist/chat.html`]: page(DESK, "widget/chat.html"),
   };
   const words = largest(widgetWords);

@@ -73,6 +73,9 @@ pub struct QueueStatus {
     /// The channels that have tickets in this queue, or an available agent for it.
     #[serde(default)]
     pub channels: BTreeMap<String, ChannelStatus>,
+    /// The channels for which an available agent, busy or not, fits a step that is open. Routers of 0.4.0 omit it.
+    #[serde(default)]
+    pub staffed: Option<Vec<String>>,
 }
 
 /// The tickets of one channel in one queue, and the agents for them.
@@ -83,6 +86,9 @@ pub struct ChannelStatus {
     pub waiting: u32,
     pub ringing: u32,
     pub oldest_s: u32,
+    /// The longest wait without call-backs.
+    #[serde(default)]
+    pub oldest_caller_s: u32,
     /// Waiting and ringing tickets that have waited longer than the queue's `target_s`.
     pub overdue: u32,
     pub unservable: u32,
@@ -108,6 +114,9 @@ pub struct WaitingTicket {
     pub to: Option<String>,
     /// The customer is then `to`.
     pub outbound: bool,
+    /// The agent to whom it is being offered. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offered_to: Option<String>,
     /// For the agent's screen.
     pub data: Value,
 }
@@ -140,6 +149,9 @@ pub struct QueueSettings {
     pub wrap_s: u32,
     /// The least levels of skills that each step needs. Without steps, any agent fits.
     pub steps: Option<Vec<BTreeMap<String, u32>>>,
+    /// The calendar of each step.
+    #[serde(default)]
+    pub step_calendars: Vec<Option<String>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -31,7 +31,7 @@ pub async fn type_into(page: &Page, field: &str, text: &str) -> Result<()> {
 
 /// Types with the keyboard, and waits for a text in the widget.
 pub async fn write(page: &Page, text: &str, expected: &str) -> Result<()> {
-    type_into(page, "textarea", text).await?;
+    type_into(page, "footer textarea", text).await?;
     page.command("Input.dispatchKeyEvent", json!({ "type": "keyDown", "key": "Enter" })).await?;
     widget_shows(page, expected).await
 }

@@ -1,6 +1,6 @@
 //! Business hours, from a copy of the centre's calendars. No deadline waits for the router.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -14,13 +14,20 @@ use serde::de::DeserializeOwned;
 
 const CALENDARS: &str = "calendars";
 const QUEUE_CALENDARS: &str = "queue_calendars";
+/// Only of the queues in which every step has one.
+const STEP_CALENDARS: &str = "step_calendars";
 /// A calendar that is hardly ever open gives this deadline.
 const SEARCH_MAX: Duration = DAY.saturating_mul(366);
 
 pub async fn store_calendars(desk: &Desk, centre: &CentreSettings) -> Result<()> {
     let queues = centre.queues.iter();
     let queues = queues.filter_map(|queue| Some((&queue.name, queue.calendar.as_ref()?)));
+    let steps = centre.queues.iter().filter_map(|queue| {
+        let names: Option<BTreeSet<_>> = queue.step_calendars.iter().map(Option::as_ref).collect();
+        Some((&queue.name, names?))
+    });
     let mut db = desk.store.write().await?;
+    db.set_meta(STEP_CALENDARS, &serde_json::to_string(&BTreeMap::from_iter(steps))?).await?;
     db.set_meta(CALENDARS, &serde_json::to_string(&centre.calendars)?).await?;
     db.set_meta(QUEUE_CALENDARS, &serde_json::to_string(&BTreeMap::from_iter(queues))?).await?;
     desk_platform::access::teams::store_steps(&mut db, centre).await?;
@@ -37,12 +44,14 @@ async fn load_entry<T: DeserializeOwned>(db: &mut Db, map: &str, key: &str) -> R
 pub struct BusinessHours {
     calendar: Option<ParsedCalendar>,
     time_zone: Option<String>,
+    /// If there are any, one of them must be open too.
+    steps: Vec<Self>,
 }
 
 impl From<ParsedCalendar> for BusinessHours {
     fn from(calendar: ParsedCalendar) -> Self {
         let time_zone = calendar.zone.iana_name().map(str::to_owned);
-        Self { calendar: Some(calendar), time_zone }
+        Self { calendar: Some(calendar), time_zone, steps: Vec::new() }
     }
 }
 
@@ -50,6 +59,16 @@ impl BusinessHours {
     pub async fn of_queue(db: &mut Db, queue: &str) -> Result<Self> {
         let name: Option<String> = load_entry(db, QUEUE_CALENDARS, queue).await?;
         Self::of_calendar(db, name.as_deref()).await
+    }
+
+    /// Returns the hours in which the queue and one of its steps are open.
+    pub async fn of_queue_and_steps(db: &mut Db, queue: &str) -> Result<Self> {
+        let mut hours = Self::of_queue(db, queue).await?;
+        let names: Option<Vec<String>> = load_entry(db, STEP_CALENDARS, queue).await?;
+        for name in names.unwrap_or_default() {
+            hours.steps.push(Self::of_calendar(db, Some(&name)).await?);
+        }
+        Ok(hours)
     }
 
     pub(crate) async fn of_calendar(db: &mut Db, name: Option<&str>) -> Result<Self> {
@@ -71,6 +90,7 @@ impl BusinessHours {
         Self {
             calendar: ParsedCalendar::parse(&calendar).ok(),
             time_zone: Some(calendar.time_zone),
+            steps: Vec::new(),
         }
     }
 
@@ -81,6 +101,7 @@ impl BusinessHours {
     pub fn is_open(&self, at: Timestamp) -> bool {
         let unix_ms = at.as_millis().cast_unsigned();
         self.calendar.as_ref().is_none_or(|calendar| calendar.is_open(unix_ms))
+            && (self.steps.is_empty() || self.steps.iter().any(|step| step.is_open(at)))
     }
 
     /// Returns `from` while it is open, and `None` if it stays closed for a year.
@@ -126,7 +147,7 @@ impl BusinessHours {
     }
 
     pub(crate) fn between(&self, from: Timestamp, to: Timestamp) -> Duration {
-        if self.calendar.is_none() {
+        if self.calendar.is_none() && self.steps.is_empty() {
             return to.since(from);
         }
         self.open_minutes(from, to.min(from + SEARCH_MAX))

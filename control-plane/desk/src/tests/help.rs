@@ -4,7 +4,11 @@ use serde_json::{Value, json};
 
 use super::site::Site;
 
-on_both!(only_published_articles_are_readable, an_article_carries_no_script_and_no_foreign_image);
+on_both!(
+    only_published_articles_are_readable,
+    an_article_carries_no_script_and_no_foreign_image,
+    pages_have_the_name_and_the_chat_and_the_widget_begins_with_five_articles,
+);
 
 async fn put(site: &Site, id: &str, mut article: Value) {
     for (key, value) in [("title", id), ("text", "Text"), ("purpose", "public")] {
@@ -51,10 +55,9 @@ async fn only_published_articles_are_readable(site: Site) {
     ] {
         let page = get(path).await;
         page.refused(200, part);
+        let html = page.text().replacen("<script src=\"/widget.js\"", "", 1);
         assert!(
-            ["Secret", "/de", "<script", "/old", "/staff"]
-                .iter()
-                .all(|it| !page.text().contains(it)),
+            ["Secret", "/de", "<script", "/old", "/staff"].iter().all(|it| !html.contains(it)),
             "{path}"
         );
     }
@@ -108,4 +111,29 @@ async fn an_article_carries_no_script_and_no_foreign_image(site: Site) {
                     && html.contains("href=\"/help/en/other\""))
         );
     }
+}
+
+async fn pages_have_the_name_and_the_chat_and_the_widget_begins_with_five_articles(site: Site) {
+    for number in 1..=6 {
+        let text = "## Heading\n\nSend **parcels** <back>.\n\nMore";
+        put(&site, &format!("a{number}/en"), json!({ "text": text, "is_published": true })).await;
+    }
+    let get = async |path: &str| site.anybody.ask(&format!("GET /help/en{path}")).await;
+    site.channel("chat", "", "").await;
+    let plain = get("/a1").await.text();
+    assert!(!plain.contains("<script") && !plain.contains("Chat with us"), "{plain}");
+
+    site.channel("chat", "", "title = 'Tea & <Co>'\nhelp_centre = true").await;
+    let page = get("/a1").await;
+    page.refused(200, ">Tea &amp; &lt;Co&gt;</b>");
+    let policy = page.headers["content-security-policy"].to_str().unwrap();
+    let nonce = policy.split("script-src 'nonce-").nth(1).unwrap().split('\'').next().unwrap();
+    page.refused(200, &format!(r#"data-channel="chat" nonce="{nonce}""#));
+    assert!(!get("/a1").await.text().contains(nonce));
+
+    let first = get("?embedded=1").await;
+    first.refused(200, "<small>Send parcels &lt;back&gt;.</small>");
+    first.refused(200, r#"?embedded=1&amp;all=1">All articles (6)"#);
+    assert!(first.text().matches("<li>").count() == 5 && !first.text().contains("<script"));
+    assert_eq!(get("?embedded=1&all=1").await.text().matches("<li>").count(), 6);
 }

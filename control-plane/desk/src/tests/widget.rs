@@ -3,7 +3,8 @@
 
 use desk_platform::maintenance::handle_deadlines;
 use desk_platform::{DAY, HOUR, MINUTE, SECOND, advance_clock, now};
-use proto::centre::{CalendarSettings, CentreSettings, QueueSettings};
+use desk_records::conversations::presence::Presence;
+use proto::centre::{CalendarSettings, CentreSettings, QueueSettings, QueueStatus};
 use serde_json::{Value, json};
 
 use super::providers::{SECRET, member_token};
@@ -12,6 +13,10 @@ use super::site::{Client, Reply, Site, preset};
 on_both!(
     text_is_readable_on_any_colour_and_wrong_settings_are_named,
     a_closed_queue_shows_its_hours_and_asks_for_an_address,
+    a_queue_is_closed_while_all_of_its_steps_are,
+    a_visitor_is_told_before_writing_that_no_agent_is_there,
+    a_button_leads_from_the_bot_to_a_person,
+    a_visitor_rates_and_comments_without_a_link,
     an_address_is_asked_for_first_never_or_after_two_minutes,
     a_visitor_sees_typing_and_the_end_but_no_status,
     only_unseen_replies_are_mailed_and_a_failure_reaches_the_agent,
@@ -151,7 +156,7 @@ async fn a_closed_queue_shows_its_hours_and_asks_for_an_address(site: Site) {
     let state = visitor.state().await;
     assert_eq!(state["away"]["next_opening"], json!(tomorrow + 9 * HOUR));
     assert_eq!(state["away"]["periods"][1], json!([tomorrow + 9 * HOUR, tomorrow + 17 * HOUR]));
-    assert_eq!(state["asks"], Value::Null);
+    assert_eq!(state["asks"], json!({ "is_first": false, "needs_name": true }));
 
     visitor.write(&site, "Hello").await;
     assert_eq!(visitor.state().await["asks"], json!({ "is_first": false, "needs_name": true }));
@@ -161,6 +166,118 @@ async fn a_closed_queue_shows_its_hours_and_asks_for_an_address(site: Site) {
     assert_eq!(json!([state["asks"], state["email"]]), json!([null, "visitor@example.org"]));
     advance_clock(10 * HOUR);
     assert_eq!(visitor.state().await["away"], Value::Null);
+}
+
+async fn a_queue_is_closed_while_all_of_its_steps_are(site: Site) {
+    set_up(&site, WITH_MAIL).await;
+    let store = async |steps: [Option<&str>; 2]| {
+        let calendars = [("queue", "10-20"), ("early", "6-12"), ("late", "14-22")];
+        let calendars = calendars.map(|(name, hours)| {
+            let calendar = CalendarSettings {
+                time_zone: "UTC".into(),
+                hours: format!("mon-sun {hours}"),
+                except: Vec::new(),
+                hijri_starts: [].into(),
+            };
+            (name.to_owned(), calendar)
+        });
+        let queues = vec![QueueSettings {
+            name: "support".into(),
+            calendar: Some("queue".into()),
+            step_calendars: steps.map(|name| name.map(String::from)).into(),
+            ..Default::default()
+        }];
+        let centre = CentreSettings { queues, calendars: calendars.into(), ..Default::default() };
+        desk_records::hours::store_calendars(&site.desk, &centre).await.unwrap();
+    };
+    store([Some("early"), Some("late")]).await;
+    let day = now().floor(DAY) + DAY;
+    advance_clock((day + 11 * HOUR).since(now()));
+    let visitor = Visitor::new(&site, 1);
+    assert_eq!(visitor.state().await["away"], Value::Null);
+    advance_clock(2 * HOUR);
+    let away = visitor.state().await["away"].take();
+    assert_eq!(json!([away["is_closed"], away["next_opening"]]), json!([true, day + 14 * HOUR]));
+    assert_eq!(
+        json!([away["periods"][2], away["periods"][3]]),
+        json!([[day + 10 * HOUR, day + 12 * HOUR], [day + 14 * HOUR, day + 20 * HOUR]])
+    );
+    store([Some("early"), None]).await;
+    assert_eq!(visitor.state().await["away"], Value::Null);
+}
+
+async fn a_visitor_is_told_before_writing_that_no_agent_is_there(site: Site) {
+    set_up(&site, WITH_MAIL).await;
+    let presence = Presence::of(&site.desk);
+    let report = |channel: Option<&str>| {
+        let staffed = channel.map(|channel| vec![channel.to_owned()]);
+        let queue = QueueStatus { name: "support".into(), staffed, ..Default::default() };
+        presence.update_queues(vec![queue]);
+    };
+    let visitor = Visitor::new(&site, 1);
+    let told = async || {
+        let state = visitor.state().await;
+        json!([state["away"], state["asks"].is_object()])
+    };
+    let nobody = json!([{ "is_closed": false, "next_opening": null, "periods": [] }, true]);
+    let nothing = json!([null, false]);
+    presence.begin_watch();
+    // A router of 0.4.0 reports no channels.
+    for (channel, expected) in
+        [(None, &nothing), (Some("chat"), &nothing), (Some("voice"), &nobody)]
+    {
+        report(channel);
+        assert_eq!(told().await, *expected, "{channel:?}");
+    }
+    site.channel("chat", "", &format!("{WITH_MAIL}\nbot = true")).await;
+    assert_eq!(told().await, nothing);
+
+    site.channel("chat", "", &format!("{WITH_MAIL}\nassignment = 'manual'")).await;
+    assert_eq!(told().await, nobody);
+    let agent =
+        json!({ "agent": "u1", "status": "offline", "since": 0, "idle_since": 0, "items": [] });
+    presence.update(serde_json::from_value(agent).unwrap());
+    assert_eq!(told().await, nothing);
+
+    site.channel("chat", "", WITH_MAIL).await;
+    visitor.write(&site, "Hello").await;
+    assert_eq!(told().await, nobody);
+    presence.end_watch();
+    assert_eq!(told().await, nothing);
+}
+
+async fn a_button_leads_from_the_bot_to_a_person(site: Site) {
+    set_up(&site, "bot = true").await;
+    let visitor = Visitor::new(&site, 1);
+    let click = async || visitor.report(json!({ "wants_person": true })).await;
+    click().await.refused(409, "NO_CONVERSATION");
+    let id = visitor.write(&site, "Hello").await;
+    site.run_jobs(now()).await;
+    assert_eq!(visitor.state().await["is_with_bot"], true);
+    click().await.ok();
+    click().await.ok();
+    let state = visitor.state().await;
+    assert_eq!([&state["is_with_bot"], &state["is_waiting"]], [false, true]);
+    let notes = site.messages(&id, "note").await;
+    assert!(notes.len() == 1 && notes[0].to_string().contains("asked for a person"), "{notes:?}");
+    assert!(site.last_reply(&id).await.contains("colleague"));
+}
+
+async fn a_visitor_rates_and_comments_without_a_link(site: Site) {
+    set_up(&site, "survey = true").await;
+    let visitor = Visitor::new(&site, 1);
+    let id = visitor.write(&site, "Hello").await;
+    assert_eq!(visitor.state().await["rating"], Value::Null);
+    site.reply(&id, json!({ "text": "Solved", "change": { "status": "resolved" } })).await.ok();
+    let state = visitor.0.get("/chat/chat/messages?language=de").await["state"].take();
+    let form = &state["rating"]["form"];
+    assert!(state["messages"][2]["is_survey"] == true && form["scores"][4] == "Sehr zufrieden");
+    assert_eq!(Visitor::new(&site, 2).state().await["rating"], Value::Null);
+    let line = format!("POST {}", form["url"].as_str().unwrap());
+    site.anybody.send_bytes(&line, "score=5&comment=Quick".into()).await.refused(200, "Thank you");
+    assert_eq!(visitor.state().await["rating"], json!({ "text": "Thank you for your rating." }));
+    advance_clock(DAY + SECOND);
+    assert_eq!(visitor.state().await["rating"], Value::Null);
 }
 
 async fn an_address_is_asked_for_first_never_or_after_two_minutes(site: Site) {
@@ -202,6 +319,7 @@ async fn an_address_is_asked_for_first_never_or_after_two_minutes(site: Site) {
         site.reply(&id, json!({ "text": "Here" })).await.ok();
     }
     let next = Visitor::new(&site, 4);
+    assert_eq!(next.state().await["wait_minutes"], 3);
     next.write(&site, "Hello").await;
     assert_eq!(next.state().await["wait_minutes"], 3);
 }

@@ -23,6 +23,12 @@ export function icon(shape: string) {
   return svg;
 }
 
+export const BUBBLE =
+  "M4 2.8h8a2 2 0 0 1 2 2v4.4a2 2 0 0 1-2 2H7.5L4.5 13.7v-2.5H4a2 2 0 0 1-2-2V4.8a2 2 0 0 1 2-2z";
+
+export const iconButton = (ariaLabel: string, shape: string, onclick: (event: Event) => void) =>
+  element("button", { type: "button", className: "round", ariaLabel, onclick }, icon(shape));
+
 /** A key that changes whenever the element must, and a function that builds the element. */
 export type Item = [key: string, build: () => Element];
 

@@ -1,33 +1,41 @@
-// The help centre, which desk renders for a frame, and the buttons that switch to it and back.
+// The first screen: the help centre, which desk renders for a frame, and the button that leads to the chat.
 
-import { element } from "./dom";
+import { BUBBLE, element, icon } from "./dom";
+import { availability } from "./header";
 import { language, update, view } from "./session";
 import { words } from "./words";
 
-export function helpCentre(onKey: (event: KeyboardEvent) => void) {
-  const tab = (name: string, showsHelp: boolean, note?: Element) =>
-    element("button", { onclick: () => update({ showsHelp }) }, name, note);
-  const count = element("span", { className: "solid" });
-  const chatTab = tab(words.chat, false, count);
-  const helpTab = tab(words.help, true);
-  const tabs = element("nav", {}, chatTab, helpTab);
+export function firstScreen(onKey: (event: KeyboardEvent) => void) {
+  const count = element("span");
+  const onclick = () => {
+    update({ showsHelp: false });
+    document.querySelector<HTMLElement>("footer textarea")?.focus();
+  };
+  const properties = { className: "solid wide", onclick };
+  const button = element("button", properties, icon(BUBBLE), words.chatWithUs, count);
+  const status = element("small");
+  const footer = element("nav", {}, button, status);
   const frame = element("iframe", {
     title: words.help,
-    onload: () => frame.contentDocument?.addEventListener("keydown", onKey),
+    onload() {
+      const page = frame.contentDocument;
+      page?.addEventListener("keydown", onKey);
+      // An article needs the greeting's room.
+      document.body.className = page?.getElementById("first-screen") ? "" : "reading";
+    },
   });
 
   function draw() {
     const { chat, showsHelp } = view;
-    const unread = showsHelp && chat?.state.messages.filter((it) => it.is_unread).length;
-    tabs.hidden = !chat?.help_centre && !showsHelp;
+    const unread = chat?.state.messages.filter((it) => it.is_unread).length;
     count.textContent = `${unread || ""}`;
-    chatTab.ariaLabel = unread ? `${words.chat}. ${words.news}: ${unread}` : null;
-    chatTab.ariaCurrent = `${!showsHelp}`;
-    helpTab.ariaCurrent = `${showsHelp}`;
+    button.ariaLabel = unread ? `${words.chatWithUs}. ${words.news}: ${unread}` : null;
+    status.textContent = availability();
+    status.className = chat?.state.away ? "away" : "";
     if (!showsHelp || frame.src) return;
     frame.src = `/help?${new URLSearchParams({ embedded: "1", language })}`;
-    tabs.after(frame);
+    footer.before(frame);
   }
 
-  return { tabs, draw };
+  return { footer, button, draw };
 }

@@ -1,8 +1,8 @@
 // The messages of the chat, with their authors and times.
 
 import { withLinks } from "../src/platform/links";
+import type { Message } from "../src/platform/widget-messages";
 import { element, type Item } from "./dom";
-import type { Message } from "./messages";
 import { send, times, view } from "./session";
 import { words } from "./words";
 
@@ -36,9 +36,11 @@ function caption({ is_automatic, author, at }: Message) {
   return (name ? `\u2068${name}\u2069 · ` : "") + times.moment(at);
 }
 
+/** The buttons go away. The text field would open a phone's keyboard. */
+export const keepFocus = () => document.querySelector<HTMLElement>(".scroller")?.focus();
+
 function choose(text: string) {
-  // The buttons go away. The text field would open a phone's keyboard.
-  document.querySelector<HTMLElement>(".scroller")?.focus();
+  keepFocus();
   send(text);
 }
 
@@ -51,27 +53,24 @@ function choices({ choices, text }: Message) {
 const pastChoices = ({ choices }: Message) =>
   element("ul", { className: "past" }, ...choices.map((it) => element("li", { dir: "auto" }, it)));
 
-/** Returns the message whose choices can be clicked. A rating can still follow the visitor's thanks. */
-function openQuestion(messages: Message[]) {
-  const last = messages.at(-1);
-  if (!last?.is_last) return last;
-  const before = messages.findLast((it) => it !== last && (!it.is_own || it.is_last));
-  return last.is_own && !before?.is_last ? before : last;
-}
-
 export function history(): Item[] {
   const { chat, unsent } = view;
   const messages = chat?.state.messages ?? [];
   const items: Item[] = [];
   const welcome = chat?.welcome;
   if (welcome) items.push([welcome, () => bubble(welcome)]);
-  const open = unsent.length === 0 && openQuestion(messages);
+  const open = unsent.length === 0 && messages.at(-1);
   let agent: string | null = null;
-  messages.forEach((message, index) => {
+  for (const [index, message] of messages.entries()) {
     const { id, author, is_own, is_last } = message;
     const next = messages[index + 1];
+    const end = is_last ? [line(id, "event", words.ended)] : [];
     if (author && author !== agent) items.push(line(id, "event", words.joined(author)));
     agent = is_last ? null : (author ?? agent);
+    if (message.is_survey) {
+      items.push(...end);
+      continue;
+    }
     // The text changes when a later message completes a card number.
     items.push([`${id} ${message.text}`, () => content(message)]);
     const hasChoices = message.choices.length > 0;
@@ -81,8 +80,8 @@ export function history(): Item[] {
     if (is_last || next?.is_own !== is_own || caption(next) !== caption(message))
       items.push(line(id, is_own ? "caption own" : "caption", caption(message)));
     if (hasChoices && message === open) items.push([`${id}?`, () => choices(message)]);
-    if (is_last) items.push(line(id, "event", words.ended));
-  });
+    items.push(...end);
+  }
   for (const { id, body } of unsent) {
     const text = body instanceof File ? body.name : body;
     items.push([id, () => element("div", { className: "own unsent" }, bubble(text))]);

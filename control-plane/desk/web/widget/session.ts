@@ -1,6 +1,6 @@
 // The frame's state, and its requests to desk.
 
-import type { Chat, FrameReport, PageReport } from "./messages";
+import type { Chat, FrameReport, PageReport, PreviewReport } from "../src/platform/widget-messages";
 import { formats } from "./times";
 import { words } from "./words";
 
@@ -31,6 +31,8 @@ function readLanguage(tag: string) {
 }
 
 export const language = readLanguage(options.get("language") || navigator.language);
+/** The form of a channel supplies the state, and nothing is sent. */
+export const isPreview = location.pathname === "/chat.html";
 export const times = formats(language);
 export const view = {
   chat: undefined as Chat | undefined,
@@ -40,7 +42,7 @@ export const view = {
   contact: undefined as Contact | undefined,
   isChangingAddress: false,
   isTyping: false,
-  /** The help centre covers the messages. */
+  /** The first screen, with the help centre, covers the messages. */
   showsHelp: false,
   // The script of 0.3.0 sends no reports.
   isOpen: !options.has("reports"),
@@ -93,7 +95,7 @@ async function ask(path: string, query: Record<string, string>, body?: BodyInit)
   }
 }
 
-const report = (fields: object) => ask("visitor", {}, JSON.stringify(fields));
+export const report = (fields: object) => ask("visitor", {}, JSON.stringify(fields));
 
 function reportChanges() {
   const { chat, contact, page, isOpen, showsHelp } = view;
@@ -127,7 +129,7 @@ export function reportTyping() {
 
 function receive(chat: Chat) {
   const known = view.chat?.state.messages.map(({ id }) => id);
-  const { messages, is_ongoing, email } = chat.state;
+  const { messages, is_ongoing, email, rating } = chat.state;
   const hasNews = known && messages.some(({ id, is_own }) => !is_own && !known.includes(id));
   const unread = messages.filter((message) => message.is_unread).length;
   tellPage({ unread, isOngoing: is_ongoing });
@@ -139,8 +141,10 @@ function receive(chat: Chat) {
     clearTimeout(typingTimer);
     typingTimer = setTimeout(() => update({ isTyping: false }), TYPING_SHOWN_MS);
   }
+  const isChatting = is_ongoing || unread || rating?.form || view.unsent.length;
   update({
     chat,
+    showsHelp: known ? view.showsHelp : chat.help_centre && !isChatting,
     isTyping: !hasNews && (chat.is_typing || view.isTyping),
     contact: email === view.contact?.email ? undefined : view.contact,
   });
@@ -148,9 +152,12 @@ function receive(chat: Chat) {
 
 /** The website reports when the frame has loaded, which may be before its words have. */
 export function listenToPage() {
-  addEventListener("message", ({ source, data }: MessageEvent<PageReport>) => {
-    if (source === parent && typeof data?.page === "string")
-      update({ isOpen: data.isOpen, page: data.page });
+  addEventListener("message", (event: MessageEvent<PageReport & PreviewReport>) => {
+    const { source, data } = event;
+    if (source !== parent) return;
+    // Only desk's own pages may frame the preview.
+    if (isPreview) update(data);
+    else if (typeof data?.page === "string") update({ isOpen: data.isOpen, page: data.page });
   });
 }
 
@@ -158,7 +165,7 @@ export async function follow(wanted: typeof listener) {
   listener = wanted;
   document.addEventListener("visibilitychange", reportChanges);
   update({});
-  for (;;) {
+  while (!isPreview) {
     const response = await ask("messages", { version: view.chat?.version ?? "" });
     if (!response.ok) return;
     const chat: Chat | undefined = await response.json().catch(() => undefined);

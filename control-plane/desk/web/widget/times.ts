@@ -1,6 +1,6 @@
 // Times and opening hours, in the visitor's time zone.
 
-import type { Period } from "./messages";
+import type { Period } from "../src/platform/widget-messages";
 
 const DAY_MS = 86_400_000;
 

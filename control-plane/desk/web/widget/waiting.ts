@@ -1,9 +1,10 @@
-// What the visitor sees below the messages: the wait, the opening hours, and the question for an address.
+// What the visitor sees below the messages: the wait, the opening hours, and the questions for an address or a rating.
 
+import type { Period } from "../src/platform/widget-messages";
 import { element, type Item } from "./dom";
-import { bubble } from "./history";
-import type { Period } from "./messages";
-import { checkLength, times, update, view } from "./session";
+import { bubble, keepFocus } from "./history";
+import { ratingCard } from "./rating";
+import { checkLength, report, times, update, view } from "./session";
 import { words } from "./words";
 
 const NAME_CHARS_MAX = 100;
@@ -23,7 +24,7 @@ function addressForm(isFirst: boolean, needsName: boolean, value: string) {
     event.preventDefault();
     const contact = { name: name.value.trim(), email: email.value.toLowerCase() };
     update({ contact, isChangingAddress: false, notice: "" });
-    document.querySelector("textarea")?.focus();
+    document.querySelector<HTMLElement>("footer textarea")?.focus();
   };
   return element(
     "form",
@@ -31,7 +32,7 @@ function addressForm(isFirst: boolean, needsName: boolean, value: string) {
     needsName && element("label", {}, isFirst ? words.name : words.optionalName, name),
     element("label", {}, words.address, email),
     element("small", {}, words.purpose),
-    element("button", { className: "solid" }, isFirst ? words.start : words.replyByMail),
+    element("button", { className: "solid wide" }, isFirst ? words.start : words.replyByMail),
   );
 }
 
@@ -60,6 +61,14 @@ function confirmation(email: string) {
   );
 }
 
+function personButton() {
+  const onclick = () => {
+    keepFocus();
+    report({ wants_person: true });
+  };
+  return element("button", { className: "person", onclick }, words.person);
+}
+
 const typing = () =>
   element(
     "div",
@@ -73,16 +82,25 @@ export const isAskingFirst = () => !!view.chat?.state.asks?.is_first && !view.co
 
 export function waiting(): (Item | false)[] {
   if (!view.chat) return [];
-  const { messages, is_waiting, is_ongoing, wait_minutes, away, asks, email } = view.chat.state;
+  const { state } = view.chat;
+  const { messages, is_waiting, is_ongoing, wait_minutes, away, asks, rating } = state;
   const isAsking = !!asks && !view.contact;
   const isFirst = isAskingFirst();
-  const isUnanswered = is_ongoing && !messages.at(-1)?.author;
+  // desk stores an address only with a conversation. One that is asked first may get no e-mail.
+  const email = (asks && !asks.is_first && view.contact?.email) || state.email;
+  const isUnanswered = is_ongoing ? !messages.at(-1)?.author : !!away && !rating;
   const wait = wait_minutes ? ` ${words.usualWait(times.minutes(wait_minutes))}` : "";
-  const closed = `${words.closed} ${isAsking ? words.leaveAddress : is_ongoing ? words.willReply : words.leaveMessage}`;
-  const busy = isAsking && !isFirst && `${words.busy} ${words.leaveAddress}`;
-  const text = away ? closed : busy || (is_waiting && words.waiting + wait);
+  const request = isAsking && !isFirst && words.leaveAddress;
+  const advice = request || (is_ongoing ? words.willReply : words.leaveMessage);
+  const text = away
+    ? `${away.is_closed ? words.closed : words.nobody} ${advice}`
+    : request
+      ? `${words.busy} ${request}`
+      : is_waiting && words.waiting + wait;
   const isChanging = view.isChangingAddress;
   return [
+    !!rating && [rating.text, () => ratingCard(rating)],
+    state.is_with_bot && ["person", personButton],
     !!text && [text, () => bubble(text)],
     (isAsking || isChanging) && [
       `form ${isFirst}`,

@@ -1,8 +1,8 @@
 // The script that a website embeds. It adds a button, and the chat in a frame when that is first opened.
 // Styles are set by the CSSOM, which the website's content security policy allows.
 
-import { element, icon, stored } from "./dom";
-import type { FrameReport, PageReport, Style } from "./messages";
+import type { FrameReport, PageReport, Style } from "../src/platform/widget-messages";
+import { BUBBLE, element, icon, stored } from "./dom";
 import { pickLauncherWords } from "./words/launcher";
 
 const script = document.currentScript;
@@ -19,8 +19,6 @@ const key = `voxmesh-chat:${origin}/${channel}`;
 const followKey = `${key}:follow`;
 const smallScreen = matchMedia("(max-width:480px),(max-height:480px) and (pointer:coarse)");
 const STYLE_TIMEOUT_MS = 2000;
-const BUBBLE =
-  "M4 2.8h8a2 2 0 0 1 2 2v4.4a2 2 0 0 1-2 2H7.5L4.5 13.7v-2.5H4a2 2 0 0 1-2-2V4.8a2 2 0 0 1 2-2z";
 
 const button = element("button", { type: "button", id: "voxmesh-chat" });
 const badge = element("span");

@@ -30,7 +30,8 @@ fn a_message_in_the_demos_widget_reaches_the_workspace_and_the_bot_opens_a_case(
 }
 
 async fn talk_in_arabic(agent: &Page, visitor: &Page) -> Result<()> {
-    write(visitor, "مرحبًا، طلبي رقم EX-10482 لم يصل حتى الآن. أين هو؟", "سنكون معك").await?;
+    widget_shows(visitor, "لا يوجد أحد متاح الآن. اترك رسالة").await?;
+    write(visitor, "مرحبًا، طلبي رقم EX-10482 لم يصل حتى الآن. أين هو؟", "EX-10482").await?;
     write(visitor, "<x-stranger>", "<x-stranger>").await?;
     click(agent, "Start taking calls").await?;
     shows(agent, "New conversation with Visitor").await?;

@@ -4,10 +4,11 @@ use anyhow::{Context as _, Result, ensure};
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use serde_json::json;
 use tests::console::{self, go, shows};
-use tests::desk::widget::{FRAME, widget_shows, write};
+use tests::desk::widget::{FRAME, type_into, widget_shows, write};
 use tests::desk::{Api, init_alone};
 
 use super::page::{click, fill};
+use super::widget::inspect_frame;
 use crate::console::pages::{inspect, load_axe};
 use crate::run;
 
@@ -17,9 +18,12 @@ fn a_visitor_finds_an_article_chats_and_rates_and_the_workspace_fits_a_phone_in_
         let dir = tempfile::tempdir()?;
         let mut desk = init_alone(dir.path(), "127.0.0.1:8445", "").await?;
         desk.put("channel web", "chat", "", |text| {
-            text.replace("#help_centre", "help_centre").replace("#survey", "survey")
+            let text = text.replace("#help_centre", "help_centre").replace("#survey", "survey");
+            text.replace("Chat with us", "Example Tea")
         })
         .await?;
+        desk.put("channel with-bot", "chat", "", |text| text.replace("bot = false", "bot = true"))
+            .await?;
         desk.serve().await?;
         let api = Api::new(&desk).await?;
         for (name, title, text) in
@@ -34,11 +38,16 @@ fn a_visitor_finds_an_article_chats_and_rates_and_the_workspace_fits_a_phone_in_
         page.navigate(&format!("{}/chat/web/preview", desk.url())).await?;
         page.click("#voxmesh-chat").await?;
         find_an_article(&page).await?;
-        let link = chat_and_rate(&page, &api).await?;
-        comment(&page, &api, &link).await?;
+        let path = chat(&page, &api).await?;
+        withdraw_a_reply(&page, &api, &path).await?;
+        rate_in_the_widget(&page, &api, &path).await?;
+        rate_on_the_page(&page, &api).await?;
+        leave_the_bot(&page, &desk.url()).await?;
+        chat_from_an_article(&page, &desk.url()).await?;
         read_without_scripts(&page, &desk.url()).await?;
         page.navigate(&desk.link().await?).await?;
         console::finish_login(&page).await?;
+        preview_the_form(&page).await?;
         use_a_phone_in_arabic(&page).await
     });
 }
@@ -52,7 +61,7 @@ async fn click_in_widget(page: &Page, text: &str) -> Result<()> {
 
 async fn find_an_article(page: &Page) -> Result<()> {
     let help = format!("{FRAME}.querySelector('iframe').contentDocument");
-    click_in_widget(page, "Help centre").await?;
+    widget_shows(page, "How can we help?").await?;
     page.wait_for(&format!("{help}.querySelectorAll('.articles a').length === 2")).await?;
     page.run(&format!("[{help}.forms[0].q.value = 'parcel', {help}.forms[0].requestSubmit()]"))
         .await?;
@@ -60,38 +69,98 @@ async fn find_an_article(page: &Page) -> Result<()> {
     page.run(&format!("{help}.querySelector('.articles a').click()")).await?;
     page.wait_for(&format!("{help}.querySelector('article strong').innerText === 'parcels'"))
         .await?;
-    click_in_widget(page, "Chat").await
+    click_in_widget(page, "Chat with us").await
 }
 
-/// Returns the link for a comment.
-async fn chat_and_rate(page: &Page, api: &Api) -> Result<String> {
+/// Returns the conversation's path.
+async fn chat(page: &Page, api: &Api) -> Result<String> {
     write(page, "May I return a gift?", "We will be with you shortly").await?;
     let list = api.wait_for("/v1/conversations", "/items/0").await?;
-    let path = format!("/v1/conversations/{}", list["items"][0]["id"].as_str().context("no id")?);
+    Ok(format!("/v1/conversations/{}", list["items"][0]["id"].as_str().context("no id")?))
+}
+
+async fn withdraw_a_reply(page: &Page, api: &Api, path: &str) -> Result<()> {
+    let id = api.post(&format!("{path}/messages"), &json!({ "text": "Not for you" })).await?;
+    widget_shows(page, "Not for you").await?;
+    api.send(&format!("POST /v1/messages/{id}/withdrawal"), &json!({})).await?;
+    let is_gone = format!("!{FRAME}.body.textContent.includes('Not for you')");
+    page.wait_for(&is_gone).await?;
+    page.reload().await?;
+    widget_shows(page, "May I return a gift?").await?;
+    ensure!(page.eval::<bool>(&is_gone).await?, "the history has the withdrawn reply");
+    Ok(())
+}
+
+async fn resolve(page: &Page, api: &Api, path: &str) -> Result<()> {
     let reply = json!({ "text": "Yes, you may.", "change": { "status": "resolved" } });
     api.post(&format!("{path}/messages"), &reply).await?;
-    widget_shows(page, "How satisfied").await?;
+    widget_shows(page, "How satisfied").await
+}
+
+async fn check_rating(api: &Api, score: u8, comment: &str) -> Result<()> {
+    let rating = api.get("/v1/ratings").await?["items"][0].take();
+    ensure!(rating["score"] == score && rating["comment"] == comment, "{rating}");
+    Ok(())
+}
+
+async fn rate_in_the_widget(page: &Page, api: &Api, path: &str) -> Result<()> {
+    resolve(page, api, path).await?;
     widget_shows(page, "The chat has ended").await?;
     write(page, "Thanks!", "Thanks!").await?;
     page.wait_for(&format!("!{FRAME}.querySelector('.unsent')")).await?;
-    click_in_widget(page, "4").await?;
+    page.run(&format!("{FRAME}.querySelector('[aria-label=Satisfied]').click()")).await?;
+    type_into(page, "[name=comment]", "Quick and kind").await?;
+    inspect_frame(page, "widget-rating").await?;
+    click_in_widget(page, "Send").await?;
     widget_shows(page, "Thank you for your rating").await?;
     let unresolved = api.get("/v1/conversations").await?;
     ensure!(unresolved["items"] == json!([]), "{unresolved}");
-    page.wait_for(&format!("!{FRAME}.querySelector('.choices')")).await?;
-    page.eval(&format!("{FRAME}.querySelector('.bubble a').href")).await
+    check_rating(api, 4, "Quick and kind").await
 }
 
-async fn comment(page: &Page, api: &Api, link: &str) -> Result<()> {
-    page.navigate(link).await?;
+/// It is the page behind the link of an e-mail or a messenger.
+async fn rate_on_the_page(page: &Page, api: &Api) -> Result<()> {
+    resolve(page, api, &chat(page, api).await?).await?;
+    page.navigate(&page.eval::<String>(&format!("{FRAME}.forms[0].action")).await?).await?;
     load_axe(page).await?;
     inspect(page, "rating").await?;
-    fill(page, "textarea", "Quick and kind").await?;
+    page.click("[value='2']").await?;
+    fill(page, "textarea", "Slow").await?;
     page.click("button").await?;
     page.wait_for("!document.forms[0] && document.title.startsWith('Thank you')").await?;
-    let rating = api.get("/v1/ratings").await?["items"][0].take();
-    ensure!(rating["score"] == 4 && rating["comment"] == "Quick and kind", "{rating}");
-    Ok(())
+    check_rating(api, 2, "Slow").await
+}
+
+async fn leave_the_bot(page: &Page, url: &str) -> Result<()> {
+    page.navigate(&format!("{url}/chat/with-bot/preview")).await?;
+    page.click("#voxmesh-chat").await?;
+    write(page, "Hello", "Automatic assistant").await?;
+    click_in_widget(page, "Talk to a person").await?;
+    widget_shows(page, "We will be with you shortly").await?;
+    page.wait_for(&format!("!{FRAME}.querySelector('.person')")).await
+}
+
+async fn chat_from_an_article(page: &Page, url: &str) -> Result<()> {
+    page.run("sessionStorage.clear()").await?;
+    page.navigate(&format!("{url}/help/en/returns")).await?;
+    shows(page, "Example Tea.*Send parcels back").await?;
+    page.click("#voxmesh-chat").await?;
+    widget_shows(page, "Chat with us").await
+}
+
+async fn preview_the_form(page: &Page) -> Result<()> {
+    go(page, "/settings/channels?kind=channel&edit=web").await?;
+    widget_shows(page, "How can we help?").await?;
+    fill(page, "[name='title.en']", "Not saved").await?;
+    fill(page, "[name=color]", "#777777").await?;
+    widget_shows(page, "Not saved").await?;
+    let header = format!("getComputedStyle({FRAME}.querySelector('header'))");
+    page.wait_for(&format!(
+        "{header}.backgroundColor === 'rgb(119, 119, 119)' && {header}.color === 'rgb(0, 0, 0)'"
+    ))
+    .await?;
+    click(page, "While closed").await?;
+    widget_shows(page, "We are closed now. Leave a message").await
 }
 
 async fn read_without_scripts(page: &Page, url: &str) -> Result<()> {

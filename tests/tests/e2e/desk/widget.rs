@@ -44,6 +44,7 @@ fn a_closed_widget_takes_an_address_and_the_answer_by_mail_stays_out_of_it() {
         let path = format!("/v1/conversations/{}", chat.as_str().context("no chat")?);
         let visitor = api.wait_for(&format!("{path}/visitor"), "/page").await?;
         ensure!(visitor["page"] == website, "{visitor}");
+        api.wait_for(&format!("{path}/visitor"), "/email").await?;
         reply_as_a_user(&page, &desk, &path).await?;
 
         // The command faketime would keep desk running after the test.
@@ -86,7 +87,7 @@ async fn leave_an_address(page: &Page, website: &str) -> Result<()> {
     ))
     .await?;
     page.click("#voxmesh-chat").await?;
-    write(page, "Can I move my plan to a new flat?", "Tell us where to write").await?;
+    widget_shows(page, "We are closed now. Tell us where to write").await?;
     page.wait_for(&format!(
         "/Back \\w+day at 10:00/.test({FRAME}.querySelector('header').innerText)"
     ))
@@ -96,6 +97,8 @@ async fn leave_an_address(page: &Page, website: &str) -> Result<()> {
     type_into(page, "[autocomplete=name]", "Typed Name").await?;
     type_into(page, "[type=email]", "visitor@example.org").await?;
     page.run(&format!("{FRAME}.querySelector('form button').click()")).await?;
+    widget_shows(page, "Leave a message").await?;
+    write(page, "Can I move my plan to a new flat?", "We will reply when we are back").await?;
     widget_shows(page, "we will reply to visitor@example.org").await
 }
 
@@ -148,7 +151,7 @@ async fn come_back_on_a_phone(page: &Page, website: &str) -> Result<()> {
 }
 
 /// axe checks a frame only if it runs there too.
-async fn inspect_frame(page: &Page, name: &str) -> Result<()> {
+pub(super) async fn inspect_frame(page: &Page, name: &str) -> Result<()> {
     load_axe(page).await?;
     let source = std::fs::read_to_string(tests::root().join("node_modules/axe-core/axe.min.js"))?;
     let tree = page.command("Page.getFrameTree", json!({})).await?;

@@ -10,14 +10,14 @@ use desk_platform::packs::Packs;
 use desk_platform::store::Db;
 use desk_platform::{Desk, telemetry};
 use desk_records::conversations::channel::{self, Channel};
-use desk_records::conversations::events::BotReplyRequested;
+use desk_records::conversations::events::{BotReplyRequested, PersonRequested};
 use desk_records::conversations::message::{Message, Status};
 use desk_records::conversations::{Conversation, State};
 use serde::{Deserialize, Serialize};
 
 use super::turn::{Action, Evidence, Input, Turn, Unanswered, take_turn};
 use super::{Bot, QuestionUnanswered};
-use crate::dialogue::handover::Reason;
+use crate::dialogue::handover::{Reason, hand_over};
 use crate::dialogue::{Dialogue, Expects, Line, new_text};
 use crate::flows::{self, machine::Fit};
 
@@ -32,6 +32,21 @@ pub(super) async fn schedule_answer(
     jobs::add(desk, db, &Answer { message: request.message_id.clone() }, Some(&lane))
         .await
         .map(drop)
+}
+
+pub(super) async fn hand_over_on_request(
+    desk: &Desk,
+    db: &mut Db,
+    request: &PersonRequested,
+) -> Result<()> {
+    let found = Conversation::lock(desk, db, &request.conversation_id).await?;
+    let Some(mut conversation) = found.filter(|it| it.state == State::Bot) else { return Ok(()) };
+    if let Some(run) = conversation.details.asking.take() {
+        flows::cancel(db, &run).await?;
+    }
+    telemetry::count_bot("handover");
+    hand_over(desk, db, &mut conversation, Reason::Requested).await?;
+    conversation.save(db).await
 }
 
 #[derive(Serialize, Deserialize)]

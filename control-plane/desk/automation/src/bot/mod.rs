@@ -16,7 +16,7 @@ use desk_platform::health::Level;
 use desk_platform::packs::Packs;
 use desk_platform::settings::Section as _;
 use desk_platform::{App, Desk, Timestamp, telemetry};
-use desk_records::conversations::events::BotReplyRequested;
+use desk_records::conversations::events::{BotReplyRequested, PersonRequested};
 use desk_records::ids::ConversationId;
 
 use self::ranking::Ranking;
@@ -36,6 +36,7 @@ pub fn register(app: &mut App) {
     app.job::<conversation::Answer>();
     app.job::<handover::Summarize>();
     app.on::<BotReplyRequested>(conversation::schedule_answer);
+    app.on::<PersonRequested>(conversation::hand_over_on_request);
     let fix = "add [engines.chat] to desk.toml, or turn the chat model off in Settings, Bot";
     app.check("bot", Level::Warning, fix, |desk| Box::pin(check(desk)));
 }

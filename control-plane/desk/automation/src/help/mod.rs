@@ -2,7 +2,7 @@
 
 mod images;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use anyhow::Result;
@@ -11,7 +11,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use desk_platform::http::{Api, Context, NoParams, raw_routes};
-use desk_platform::markdown::{article_to_html, escape, escape_attribute};
+use desk_platform::markdown::{article_to_html, escape, escape_attribute, to_text};
 use desk_platform::roles::Scope;
 use desk_platform::words::excerpt;
 use desk_platform::{App, Desk, language, rfc3339};
@@ -25,6 +25,8 @@ use crate::knowledge::index::{Index, Topic};
 use crate::knowledge::{Article, Purpose};
 
 const RESULTS_MAX: usize = 20;
+const FIRST_SCREEN_ARTICLES: usize = 5;
+const SUMMARY_CHARS: usize = 100;
 /// The limit of the protocol.
 const SITEMAP_URLS_MAX: usize = 50_000;
 
@@ -121,6 +123,14 @@ async fn choose_language(desk: &Desk, request: Request) -> Result<Response> {
     Ok(Redirect::temporary(&format!("/help/{language}{}", embedding(&head))).into_response())
 }
 
+/// Returns the start of the first paragraph, which the widget shows under a title.
+fn summary(article: &Article) -> String {
+    let mut lines = article.text.lines().map(str::trim);
+    let first = lines.find(|line| !line.is_empty() && !line.starts_with(['#', '!', '`']));
+    let text = to_text(&excerpt(first.unwrap_or_default(), 3 * SUMMARY_CHARS));
+    format!("<small>{}</small>", escape(&excerpt(&text, SUMMARY_CHARS)))
+}
+
 struct Links<'a> {
     language: &'a str,
     query: &'static str,
@@ -130,8 +140,9 @@ impl Links<'_> {
     fn articles<'a>(&self, articles: impl IntoIterator<Item = &'a Article>) -> String {
         let Self { language, query } = self;
         let item = |it: &Article| {
+            let summary = if query.is_empty() { String::new() } else { summary(it) };
             format!(
-                "<li><a dir=\"auto\" href=\"/help/{language}/{}{query}\">{}</a></li>",
+                "<li><a dir=\"auto\" href=\"/help/{language}/{}{query}\">{}{summary}</a></li>",
                 it.name,
                 escape(&it.title)
             )
@@ -139,21 +150,43 @@ impl Links<'_> {
         format!("<ul class=\"articles\">{}</ul>", String::from_iter(articles.into_iter().map(item)))
     }
 
+    /// Returns them by category and title. Those without a category come last.
+    fn sorted<'a>(&self, index: &'a Index) -> Vec<&'a Article> {
+        let mut all =
+            Vec::from_iter(index.topics.iter().filter_map(|it| in_language(it, self.language)));
+        all.sort_by_cached_key(|it| {
+            (it.category.is_empty(), it.category.clone(), it.title.to_lowercase())
+        });
+        all
+    }
+
+    /// The widget opens with it.
+    fn first_screen(&self, index: &Index) -> String {
+        let Self { language, query } = *self;
+        let all = self.sorted(index);
+        let list = self.articles(all.iter().copied().take(FIRST_SCREEN_ARTICLES));
+        let more = match all.len() {
+            ..=FIRST_SCREEN_ARTICLES => String::new(),
+            count => format!(
+                "<a href=\"/help/{language}{query}&amp;all=1\">{} ({count})</a>",
+                word("all_articles", Some(language))
+            ),
+        };
+        format!("<div id=\"first-screen\">{list}{more}</div>")
+    }
+
     fn categories(&self, index: &Index) -> Result<String> {
-        let mut all = BTreeMap::<_, Vec<_>>::new();
-        for article in index.topics.iter().filter_map(|topic| in_language(topic, self.language)) {
-            all.entry((article.category.is_empty(), &article.category)).or_default().push(article);
-        }
-        let has_headings = all.keys().any(|(is_empty, _)| !is_empty);
+        let all = self.sorted(index);
+        let has_headings = all.iter().any(|it| !it.category.is_empty());
         let mut html = String::new();
-        for ((is_empty, category), mut articles) in all {
+        for articles in all.chunk_by(|left, right| left.category == right.category) {
             if has_headings {
-                let heading =
-                    if is_empty { word("other_articles", Some(self.language)) } else { category };
+                let category = articles.first().filter(|it| !it.category.is_empty());
+                let heading = category
+                    .map_or(word("other_articles", Some(self.language)), |it| it.category.as_str());
                 write!(html, "<h2 dir=\"auto\">{}</h2>", escape(heading))?;
             }
-            articles.sort_by_cached_key(|it| it.title.to_lowercase());
-            html += &self.articles(articles);
+            html += &self.articles(articles.iter().copied());
         }
         Ok(html)
     }
@@ -171,15 +204,16 @@ impl Links<'_> {
 
     fn header(&self, search: &str) -> String {
         let Self { language, query } = *self;
-        let [help, label] = ["help", "search"].map(|key| word(key, Some(language)));
-        let hidden = if query.is_empty() {
-            ""
+        let [help, label, hint] =
+            ["help", "search", "search_hint"].map(|key| word(key, Some(language)));
+        let end = if query.is_empty() {
+            format!("<button>{label}</button>")
         } else {
-            "<input type=\"hidden\" name=\"embedded\" value=\"1\">"
+            "<input type=\"hidden\" name=\"embedded\" value=\"1\">".to_owned()
         };
         format!(
             "<a href=\"/help/{language}{query}\">{help}</a><form role=\"search\" action=\"/help/{language}\">\
-             <input type=\"search\" name=\"q\" dir=\"auto\" aria-label=\"{label}\" value=\"{}\">{hidden}<button>{label}</button></form>",
+             <input type=\"search\" name=\"q\" aria-label=\"{label}\" placeholder=\"{hint}\" value=\"{}\">{end}</form>",
             escape_attribute(search)
         )
     }
@@ -204,7 +238,11 @@ impl Links<'_> {
 async fn show(desk: &Desk, request: Request) -> Result<Response> {
     let (head, _) = request.into_parts();
     let index = Index::current(desk).await?;
-    let branding = Branding::load(&mut desk.store.read().await?).await?;
+    let mut branding = Branding::load(&mut desk.store.read().await?).await?;
+    let is_embedded = !embedding(&head).is_empty();
+    if !is_embedded {
+        branding.offer_chat()?;
+    }
     let mut path = head.uri.path().split_terminator('/').skip(2);
     let all = languages(&index);
     let wanted = path.next().unwrap_or_default();
@@ -217,13 +255,15 @@ async fn show(desk: &Desk, request: Request) -> Result<Response> {
         title: word("help", Some(language)),
         language,
         navigation: links.header(&search),
-        is_embedded: !links.query.is_empty(),
+        is_embedded,
         ..Page::default()
     };
     let name = path.next();
+    let is_first_screen = is_embedded && search.is_empty() && parameter(&head.uri, "all").is_none();
     let topic =
         index.topics.iter().find(|topic| published(topic).any(|it| Some(it.name.as_str()) == name));
     match (known, name, topic.and_then(|topic| Some((topic, in_language(topic, language)?)))) {
+        (Some(_), None, _) if is_first_screen => page.body = links.first_screen(&index),
         (Some(_), None, _) if search.is_empty() => {
             page.body = links.categories(&index)? + &links.other_languages(all.iter().copied(), "");
         }

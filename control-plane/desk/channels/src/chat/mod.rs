@@ -79,7 +79,7 @@ enum Side {
 #[serde(rename_all = "snake_case")]
 enum AskAddress {
     First,
-    /// When the queue is closed, or a message has had no reply for two minutes.
+    /// When the queue is closed or has no agent, or a message has had no reply for two minutes.
     WhenAway,
     Never,
 }
@@ -170,6 +170,7 @@ pub(crate) fn register(app: &mut App) {
     app.job::<mail::MailReply>();
     app.on(visit::create);
     app.on(mail::schedule);
+    app.on(mail::retry);
     app.on(presence::handle_start);
     app.deadlines(|desk, now| Box::pin(presence::handle_deadlines(desk, now)));
     app.periodic("chat mail", HOUR, |desk| Box::pin(mail::delete_old_rows(desk)));
@@ -191,6 +192,7 @@ fn staff_routes(api: &mut Api) {
 
 fn routes() -> Router<Arc<Desk>> {
     raw_routes! {
+        "GET /chat.html" => show_unsaved,
         "GET /chat/{name}" => show_page,
         "GET /chat/{name}/preview" => show_page,
         "GET /chat/{name}/style.js" => show_style,
@@ -230,6 +232,15 @@ async fn show_style(desk: &Desk, request: Request) -> Result<Response> {
         ("cross-origin-resource-policy", "cross-origin"),
     ];
     Ok((headers, module).into_response())
+}
+
+/// The page for the preview in a channel's form, which supplies all that it shows.
+#[allow(clippy::unused_async, reason = "every handler is")]
+async fn show_unsaved(_: &Desk, _: Request) -> Result<Response> {
+    let policy =
+        "default-src 'self'; img-src 'self' http: https:; base-uri 'none'; frame-ancestors 'self'";
+    let page = mesh_host::http::respond(StatusCode::OK, "text/html; charset=utf-8", PAGE);
+    Ok(([("content-security-policy", policy)], page).into_response())
 }
 
 async fn show_page(desk: &Desk, request: Request) -> Result<Response> {

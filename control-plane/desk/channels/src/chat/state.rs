@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use anyhow::Result;
 use desk_platform::store::{Db, args};
-use desk_platform::{DAY, Desk, HOUR, MINUTE, Timestamp, now};
+use desk_platform::{DAY, Desk, MINUTE, Timestamp, now};
 use desk_records::conversations::attachments::public_path;
 use desk_records::conversations::channel::{Channel, Sender};
 use desk_records::conversations::message::{Kind, Message, Status};
+use desk_records::conversations::presence::Presence;
+use desk_records::conversations::public_page::word;
 use desk_records::conversations::{BOT, Conversation, State};
 use desk_records::hours::BusinessHours;
 use desk_records::ids::ConversationId;
@@ -23,7 +25,7 @@ use super::{AskAddress, Chat, first_name};
 
 const MESSAGES_SHOWN: usize = 100;
 const UNANSWERED: Duration = Duration::from_mins(2);
-/// The usual wait is the median of so many first responses of the last hour.
+/// The usual wait is the median of so many first responses of the last day.
 const WAIT_SAMPLES: std::ops::RangeInclusive<usize> = 3..=21;
 
 #[derive(Default, Serialize)]
@@ -31,9 +33,11 @@ pub(super) struct ChatState {
     messages: Vec<Value>,
     is_waiting: bool,
     pub(super) is_ongoing: bool,
+    is_with_bot: bool,
     wait_minutes: Option<u64>,
     away: Option<Away>,
     asks: Option<Question>,
+    rating: Option<Value>,
     /// Where unseen replies are sent.
     email: Option<String>,
     #[serde(skip)]
@@ -43,8 +47,11 @@ pub(super) struct ChatState {
     pub(super) asks_at: Option<Timestamp>,
 }
 
+/// Nobody would answer now. Visitors learn neither who is logged in nor how many.
 #[derive(Clone, Default, Serialize)]
 struct Away {
+    /// Otherwise it is open, but has no agent.
+    is_closed: bool,
     next_opening: Option<Timestamp>,
     /// They cover the next seven days in any time zone.
     periods: Vec<[Timestamp; 2]>,
@@ -64,6 +71,7 @@ impl ChatState {
         chat: &Chat,
         sender: &Sender,
         thread: &str,
+        language: Option<&str>,
     ) -> Result<Self> {
         let mut db = desk.store.read().await?;
         let mut state = Self::default();
@@ -75,21 +83,26 @@ impl ChatState {
         let ongoing = latest.as_ref().filter(|latest| latest.state != State::Closed);
         state.is_ongoing = ongoing.is_some();
         state.is_waiting = ongoing.is_some_and(|it| it.state == State::Waiting);
+        state.is_with_bot = ongoing.is_some_and(|it| it.state == State::Bot);
         if ongoing.map_or(!channel.bot, |_| state.is_waiting) {
             let queue = ongoing.map_or(&channel.queue, |it| &it.queue);
-            state.away = Away::of_queue(desk, &mut db, queue).await?;
+            state.away = Away::of_queue(desk, &mut db, channel, queue).await?;
+            if state.away.is_none() {
+                state.wait_minutes = usual_wait(desk, &mut db, &channel.name).await?;
+            }
         }
-        if state.is_waiting && state.away.is_none() {
-            state.wait_minutes = usual_wait(desk, &mut db, &channel.name).await?;
+        if let Some(ended) = latest.as_ref().filter(|_| !state.is_ongoing) {
+            state.rating = describe_rating(&mut db, &ended.id, language).await?;
         }
         let mode = if address.is_some() { AskAddress::Never } else { chat.ask_address() };
         let is_first = mode == AskAddress::First && !state.is_ongoing;
         // Time with the bot does not count.
         let queued_at = ongoing.filter(|it| it.state != State::Bot).and_then(|it| it.queued_at);
-        let due_at = queued_at.zip(unanswered_since).map(|(queued, since)| match state.away {
-            Some(_) => Timestamp::EPOCH,
-            None => queued.max(since) + UNANSWERED,
-        });
+        let due_at = match state.away {
+            // After a chat, the question for a rating comes first.
+            Some(_) if state.rating.is_none() => Some(Timestamp::EPOCH),
+            _ => queued_at.zip(unanswered_since).map(|(at, since)| at.max(since) + UNANSWERED),
+        };
         let due_at = due_at.filter(|_| mode != AskAddress::Never && chat.mail_channel.is_some());
         if is_first || due_at.is_some_and(|at| at <= now()) {
             state.asks = Some(Question { is_first, needs_name: sender.name.is_empty() });
@@ -171,7 +184,28 @@ fn describe(
         "id": id, "is_own": is_own, "author": name, "at": created_at, "is_automatic": content.is_automatic,
         "text": content.text, "choices": choices, "files": Value::from_iter(files), "is_last": is_last,
         "is_unread": !is_own && matches!(status, Status::Sent | Status::Delivered),
+        "is_survey": content.is_survey,
     })
+}
+
+/// Returns the form of a rating for a day, and then its thanks. Few visits need their words, so the widget lacks them.
+async fn describe_rating(
+    db: &mut Db,
+    conversation: &ConversationId,
+    language: Option<&str>,
+) -> Result<Option<Value>> {
+    let sql = "SELECT id, score FROM rating WHERE conversation_id = $1 AND asked_at > $2";
+    let rating: Option<(String, Option<i64>)> =
+        db.one(sql, args![conversation, now() - DAY]).await?;
+    let word = |key: &str| word(key, language);
+    Ok(rating.map(|(id, score)| {
+        if score.is_some() {
+            return json!({ "text": word("rating_thanks") });
+        }
+        let scores = Vec::from_iter((1..=5).map(|score| word(&format!("rating_{score}"))));
+        let form = json!({ "url": format!("/rate/{id}"), "scores": scores, "comment": word("rating_comment") });
+        json!({ "text": word("rating_question"), "form": form })
+    }))
 }
 
 /// Values by queue or channel that all visitors share, and that are computed once a minute.
@@ -192,16 +226,23 @@ impl<T: Clone> Cache<T> {
 }
 
 impl Away {
-    async fn of_queue(desk: &Desk, db: &mut Db, queue: &str) -> Result<Option<Self>> {
-        let hours = BusinessHours::of_queue(db, queue).await?;
+    async fn of_queue(
+        desk: &Desk,
+        db: &mut Db,
+        channel: &Channel,
+        queue: &str,
+    ) -> Result<Option<Self>> {
+        let hours = BusinessHours::of_queue_and_steps(db, queue).await?;
         if hours.is_open(now()) {
-            return Ok(None);
+            let is_unstaffed = Presence::of(desk).is_unstaffed(queue, !channel.policy.is_manual());
+            return Ok(is_unstaffed.then(Self::default));
         }
         let cache = desk.state::<Cache<Self>>();
         Ok(cache.get(queue).or_else(|| {
             let today = now().floor(DAY);
             let periods = hours.periods(today - DAY, today + 9 * DAY);
-            Some(cache.set(queue, Self { next_opening: hours.next_opening(now()), periods }))
+            let next_opening = hours.next_opening(now());
+            Some(cache.set(queue, Self { is_closed: true, next_opening, periods }))
         }))
     }
 }
@@ -217,7 +258,7 @@ async fn usual_wait(desk: &Desk, db: &mut Db, channel: &str) -> Result<Option<u6
     let sql = "SELECT business_ms FROM timing WHERE started_at > $2 AND channel = $1 AND kind = 'first' \
         AND outcome = 'answered' ORDER BY started_at DESC LIMIT $3";
     let mut samples: Vec<i64> =
-        db.all(sql, args![channel, now() - HOUR, *WAIT_SAMPLES.end() as i64]).await?;
+        db.all(sql, args![channel, now() - DAY, *WAIT_SAMPLES.end() as i64]).await?;
     samples.sort_unstable();
     let median = samples.get(samples.len() / 2).filter(|_| WAIT_SAMPLES.contains(&samples.len()));
     let minutes = median.map(|ms| ms.unsigned_abs().div_ceil(60_000).max(1));

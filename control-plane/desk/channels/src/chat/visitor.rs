@@ -11,12 +11,14 @@ use axum::response::Response;
 use desk_platform::error::{
     check_line, check_name, check_text, conflict, invalid, not_found, read_email, refusal, refuse,
 };
+use desk_platform::events::publish;
 use desk_platform::http::limits::{Admission, Rate, client};
 use desk_platform::store::args;
 use desk_platform::{Desk, MINUTE, Timestamp, now};
 use desk_records::contacts::emails::claim;
 use desk_records::conversations::attachments::Attachment;
 use desk_records::conversations::channel::{Channel, Incoming, Receipt, Sender, Target};
+use desk_records::conversations::events::PersonRequested;
 use desk_records::conversations::message::{Content, Status};
 use desk_records::conversations::{Conversation, inbound, outbound, thread_hash};
 use desk_records::ids::ConversationId;
@@ -154,12 +156,13 @@ pub(super) async fn read(desk: &Desk, request: Request) -> Result<Response> {
     let (head, _) = request.into_parts();
     let visitor = Visitor::identify(desk, &head).await?;
     let Visitor { channel, sender, thread, language, .. } = &visitor;
+    let language = language.as_deref();
     let chat = visitor.chat()?;
     let mut changes = desk.store.changes.follow([thread.clone()]);
     let end = tokio::time::Instant::now() + POLL;
     loop {
         let at = now();
-        let state = ChatState::read(desk, channel, chat, sender, thread).await?;
+        let state = ChatState::read(desk, channel, chat, sender, thread, language).await?;
         if state.is_ongoing {
             presence::record_request(desk, thread);
         }
@@ -181,7 +184,6 @@ pub(super) async fn read(desk: &Desk, request: Request) -> Result<Response> {
                 Ok(None) | Err(_) => {}
             }
         }
-        let language = language.as_deref();
         let answer = json!({
             "version": version, "title": chat.title.get(language), "style": chat.style(), "logo": chat.logo,
             "welcome": chat.welcome.as_ref().map(|text| text.get(language)), "is_typing": is_typing, "state": state,
@@ -203,6 +205,7 @@ struct Report {
     /// The time of the last message that the open widget shows.
     seen_until: Option<Timestamp>,
     is_typing: bool,
+    wants_person: bool,
     page: Option<String>,
     name: String,
     email: Option<String>,
@@ -211,7 +214,7 @@ struct Report {
 pub(super) async fn report(desk: &Desk, request: Request) -> Result<Response> {
     let (head, body) = request.into_parts();
     let visitor = Visitor::identify(desk, &head).await?;
-    let Report { seen_until, is_typing, page, name, email } = read_json(body).await?;
+    let Report { seen_until, is_typing, wants_person, page, name, email } = read_json(body).await?;
     check_line("name", &name, NAME_CHARS_MAX)?;
     let email = email.map(|email| read_email("email", &email)).transpose()?;
     ensure!(
@@ -229,6 +232,11 @@ pub(super) async fn report(desk: &Desk, request: Request) -> Result<Response> {
     }
     if let Some(at) = seen_until {
         visitor.confirm(desk, Status::Read, at).await?;
+    }
+    if wants_person {
+        let mut db = desk.store.write().await?;
+        publish(desk, &mut db, PersonRequested { conversation_id: id.clone() }).await?;
+        db.commit().await?;
     }
     if page.is_some() || email.is_some() {
         let mut db = desk.store.write().await?;

@@ -1,5 +1,6 @@
 //! What happens to conversations.
 
+use desk_platform::Timestamp;
 use desk_platform::ids::UserId;
 use serde::Serialize;
 
@@ -44,6 +45,11 @@ pub struct BotReplyRequested {
     pub conversation_id: ConversationId,
 }
 
+/// A customer has clicked the button that leaves the bot.
+pub struct PersonRequested {
+    pub conversation_id: ConversationId,
+}
+
 /// A person has sent a message to the customer.
 pub struct ConversationAnswered {
     pub conversation_id: ConversationId,
@@ -71,6 +77,19 @@ pub struct MessageSent {
     pub author: String,
     pub is_note: bool,
     pub mentions: Vec<UserId>,
+}
+
+/// A message of an e-mail conversation has recipients to whom it is still to be sent.
+pub struct MailQueued {
+    pub conversation_id: ConversationId,
+    pub message_id: String,
+    pub since: Timestamp,
+}
+
+/// An agent wants a chat's reply to be sent by e-mail once more.
+pub struct ChatReplyRetried {
+    pub conversation_id: ConversationId,
+    pub message_id: String,
 }
 
 /// Published before the row is saved. `None` stands for a queue, or for no earlier owner.

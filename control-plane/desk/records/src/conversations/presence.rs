@@ -12,7 +12,7 @@ use desk_platform::http::{Context, Empty, NoParams};
 use desk_platform::ids::UserId;
 use desk_platform::mesh::socket::{SUBJECT, Socket};
 use desk_platform::{Desk, MINUTE, Timestamp, new_id, now};
-use proto::centre::{self, AgentState, Command, Message, QueueStatus, Selection, VOICE};
+use proto::centre::{self, AgentState, Command, Item, Message, QueueStatus, Selection, VOICE};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -39,9 +39,11 @@ struct AgentPresence {
     calls: usize,
     /// Those that occupy capacity.
     conversations: usize,
+    #[serde(skip)]
+    items: Vec<Item>,
 }
 
-#[derive(Clone, Serialize, JsonSchema)]
+#[derive(Serialize, JsonSchema)]
 struct QueuePresence {
     name: String,
     is_open: bool,
@@ -61,7 +63,7 @@ struct Roster {
     /// `None` while the router is unreachable.
     watched_since: Option<Timestamp>,
     connected: BTreeMap<UserId, AgentPresence>,
-    queues: BTreeMap<String, QueuePresence>,
+    queues: BTreeMap<String, QueueStatus>,
 }
 
 #[derive(Default)]
@@ -108,12 +110,43 @@ impl Presence {
             Some(centre::Status::Offline) => Status::Offline,
             Some(centre::Status::Away) | None => Status::Away,
         };
-        let items = agent.items.iter().filter_map(|item| item.known());
-        let calls = items.filter(|item| item.channel == VOICE).count();
+        let items = Vec::from_iter(agent.items.iter().filter_map(|item| item.known()).cloned());
+        let calls = items.iter().filter(|item| item.channel == VOICE).count();
         let conversations = agent.items.len() - calls;
+        let reason = agent.reason;
         let presence =
-            AgentPresence { id: id.clone(), status, reason: agent.reason, calls, conversations };
+            AgentPresence { id: id.clone(), status, reason, calls, conversations, items };
         self.roster().connected.insert(id, presence);
+    }
+
+    pub fn update_queues(&self, queues: Vec<QueueStatus>) {
+        self.roster().queues.extend(queues.into_iter().map(|queue| (queue.name.clone(), queue)));
+    }
+
+    /// Returns none while the router is unreachable.
+    pub fn queues(&self) -> Vec<QueueStatus> {
+        let roster = self.roster();
+        roster.queues.values().filter(|_| roster.watched_since.is_some()).cloned().collect()
+    }
+
+    /// Returns whether the router knows that no agent would take a chat of this queue. A chat that is not offered
+    /// needs an agent who is connected, in any status.
+    pub fn is_unstaffed(&self, queue: &str, is_offered: bool) -> bool {
+        let roster = self.roster();
+        let staffed = roster.queues.get(queue).and_then(|queue| queue.staffed.as_ref());
+        let lacks_agent = match is_offered {
+            true => staffed.is_some_and(|channels| channels.iter().all(|it| it != "chat")),
+            false => roster.connected.is_empty(),
+        };
+        roster.watched_since.is_some() && lacks_agent
+    }
+
+    /// Returns the items that meet a condition, with their agents, and none while the router is unreachable.
+    pub fn find_items(&self, test: impl Fn(&Item) -> bool) -> Vec<(UserId, Item)> {
+        let roster = self.roster();
+        let agents = roster.connected.values().filter(|_| roster.watched_since.is_some());
+        let items = agents.flat_map(|agent| agent.items.iter().map(move |item| (&agent.id, item)));
+        items.filter(|(_, item)| test(item)).map(|(id, item)| (id.clone(), item.clone())).collect()
     }
 }
 
@@ -124,11 +157,11 @@ pub(super) async fn list(cx: Context, _: NoParams, _: Empty) -> Result<PresenceV
     let items =
         roster.connected.values().filter(|_| !cx.principal.is_outsourced()).cloned().collect();
     // A confined agent may transfer to any queue, but learns nothing of its work.
-    let queues =
-        roster.queues.values().cloned().map(|queue| match cx.principal.sees_queue(&queue.name) {
-            true => queue,
-            false => QueuePresence { waiting: 0, oldest_s: 0, ..queue },
-        });
+    let queues = roster.queues.values().map(|queue| {
+        let is_shown = cx.principal.sees_queue(&queue.name);
+        let (waiting, oldest_s) = if is_shown { (queue.waiting, queue.oldest_s) } else { (0, 0) };
+        QueuePresence { name: queue.name.clone(), is_open: queue.open, waiting, oldest_s }
+    });
     Ok(PresenceView { items, queues: queues.collect() })
 }
 
@@ -188,13 +221,7 @@ async fn watch(desk: &Arc<Desk>, subject: &str) -> Result<()> {
                     presence.update(agent);
                 }
             }
-            Some(Message::Queues { queues }) => {
-                for QueueStatus { name, open, waiting, oldest_s, .. } in queues {
-                    let queue =
-                        QueuePresence { name: name.clone(), is_open: open, waiting, oldest_s };
-                    presence.roster().queues.insert(name, queue);
-                }
-            }
+            Some(Message::Queues { queues }) => presence.update_queues(queues),
             Some(Message::Centre(centre)) if stored.as_ref() != Some(&centre) => {
                 presence.roster().queues.retain(|name, _| centre.has_queue(name));
                 stored = crate::hours::store_calendars(desk, &centre).await.ok().map(|()| centre);

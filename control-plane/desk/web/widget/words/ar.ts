@@ -44,4 +44,9 @@ export const words: Words = {
   typing: "جارٍ كتابة الرد",
   ended: "انتهت المحادثة",
   help: "مركز المساعدة",
+  greeting: "مرحبًا.\nكيف يمكننا مساعدتك؟",
+  chatWithUs: "تحدث معنا",
+  usualReply: (time) => `نرد عادةً خلال ${time}`,
+  nobody: "لا يوجد أحد متاح الآن.",
+  person: "التحدث مع موظف",
 };

@@ -44,4 +44,9 @@ export const words: Words = {
   typing: "Eine Antwort wird geschrieben",
   ended: "Der Chat ist beendet",
   help: "Hilfe-Center",
+  greeting: "Hallo.\nWie können wir helfen?",
+  chatWithUs: "Schreiben Sie uns",
+  usualReply: (time) => `Übliche Antwortzeit: ${time}`,
+  nobody: "Gerade ist niemand erreichbar.",
+  person: "Mit einem Menschen sprechen",
 };

@@ -42,6 +42,11 @@ export const words = {
   typing: "A reply is being written",
   ended: "The chat has ended",
   help: "Help centre",
+  greeting: "Hello.\nHow can we help?",
+  chatWithUs: "Chat with us",
+  usualReply: (time: string) => `We usually reply within ${time}`,
+  nobody: "Nobody is available right now.",
+  person: "Talk to a person",
 };
 
 export type LauncherWords = typeof launcher;

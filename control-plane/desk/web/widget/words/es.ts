@@ -44,4 +44,9 @@ export const words: Words = {
   typing: "Estamos escribiendo",
   ended: "El chat ha terminado",
   help: "Centro de ayuda",
+  greeting: "Hola.\n¿En qué podemos ayudarle?",
+  chatWithUs: "Hable con nosotros",
+  usualReply: (time) => `Solemos responder en ${time}`,
+  nobody: "Ahora no hay nadie disponible.",
+  person: "Hablar con una persona",
 };

@@ -44,4 +44,9 @@ export const words: Words = {
   typing: "Une réponse est en cours de rédaction",
   ended: "Le chat est terminé",
   help: "Centre d’aide",
+  greeting: "Bonjour.\nComment vous aider ?",
+  chatWithUs: "Discuter avec nous",
+  usualReply: (time) => `Nous répondons en général en ${time}`,
+  nobody: "Personne n’est disponible pour le moment.",
+  person: "Parler à une personne",
 };

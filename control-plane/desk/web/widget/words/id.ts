@@ -44,4 +44,9 @@ export const words: Words = {
   typing: "Balasan sedang ditulis",
   ended: "Obrolan telah berakhir",
   help: "Pusat bantuan",
+  greeting: "Halo.\nAda yang bisa kami bantu?",
+  chatWithUs: "Mengobrol dengan kami",
+  usualReply: (time) => `Kami biasanya membalas dalam ${time}`,
+  nobody: "Saat ini tidak ada petugas yang tersedia.",
+  person: "Bicara dengan petugas",
 };

@@ -44,4 +44,9 @@ export const words: Words = {
   typing: "返信を入力中です",
   ended: "チャットは終了しました",
   help: "ヘルプセンター",
+  greeting: "こんにちは。\nお困りですか？",
+  chatWithUs: "チャットで相談",
+  usualReply: (time) => `通常${time}以内に返信します`,
+  nobody: "ただいま担当者が不在です。",
+  person: "担当者と話す",
 };

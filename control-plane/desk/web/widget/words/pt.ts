@@ -44,4 +44,9 @@ export const words: Words = {
   typing: "Estamos escrevendo uma resposta",
   ended: "O chat foi encerrado",
   help: "Central de ajuda",
+  greeting: "Olá.\nComo podemos ajudar?",
+  chatWithUs: "Fale conosco",
+  usualReply: (time) => `Costumamos responder em ${time}`,
+  nobody: "Não há ninguém disponível agora.",
+  person: "Falar com uma pessoa",
 };

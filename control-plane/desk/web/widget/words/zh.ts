@@ -44,4 +44,9 @@ export const words: Words = {
   typing: "正在输入",
   ended: "对话已结束",
   help: "帮助中心",
+  greeting: "您好，\n有什么可以帮您？",
+  chatWithUs: "联系在线客服",
+  usualReply: (time) => `我们通常在${time}内回复`,
+  nobody: "目前没有客服在线。",
+  person: "转人工客服",
 };

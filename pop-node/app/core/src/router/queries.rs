@@ -1,16 +1,15 @@
 //! Answers a client's questions about the centre's settings and about waiting tickets.
 
-use std::sync::Arc;
-
 use proto::centre::{
     CalendarSettings, CentreSettings, ExceptionSettings, LANGUAGE_PREFIX, Message, QueueSettings,
     WaitingTicket,
 };
 
-use super::Router;
-use super::line::Place;
+use super::line::{Line, LineId, Place};
 use super::protocol::Error;
 use super::sockets::Client;
+use super::tickets::Entry;
+use super::{Router, Slot};
 use crate::centre::{Ticket, to_json};
 
 const LISTED_MAX: usize = 20;
@@ -30,6 +29,9 @@ impl Router {
                 target_s: queue.target_seconds(),
                 wrap_s: queue.wrap_seconds(),
                 steps: Some(queue.steps.iter().map(|step| step.skills.clone()).collect()),
+                step_calendars: (queue.steps.iter())
+                    .map(|step| Some(step.calendar.clone()).filter(|name| !name.is_empty()))
+                    .collect(),
             }
         });
         let calendars = centre.calendars.iter().map(|(name, calendar)| {
@@ -55,12 +57,15 @@ impl Router {
     }
 
     /// Sends the first tickets that wait in the queues for which an agent has the skills.
-    pub(super) fn list_waiting(&mut self, client: &Client) -> Result<(), Error> {
+    pub(super) fn list_waiting(
+        &mut self,
+        client: &Client,
+        queue: Option<&str>,
+    ) -> Result<(), Error> {
         client.check_token(self.clock)?;
         let slot = self.roster.find(&client.name).ok_or(Error::NotFound("no such agent"))?;
-        let has = |skill: &str| client.claims.skills.get(skill).is_some_and(|level| *level > 0);
         let mut lines = Vec::new();
-        for (id, line) in &self.tickets.lines {
+        for (id, line) in self.lines_of(queue) {
             let queue = self.rules.queues.get(&id.queue);
             lines.extend(
                 queue.filter(|queue| queue.skilled.contains(slot)).map(|queue| (queue, line)),
@@ -68,56 +73,70 @@ impl Router {
         }
         let mut found = Vec::new();
         for (queue, line) in &lines {
-            let any_language = queue
-                .steps
-                .iter()
-                .any(|step| step.config.any_language && step.skilled.contains(slot));
-            let fits = |ticket: &Ticket| match &ticket.agent {
-                Some(agent) => *agent == *client.name,
-                None => {
-                    let speaks = |language: &String| has(&format!("{LANGUAGE_PREFIX}{language}"));
-                    ticket.require.iter().all(|skill| has(skill))
-                        && (any_language || ticket.language.as_ref().is_none_or(speaks))
-                }
-            };
             let waiters = line.waiters.iter().take(SCANNED_MAX.div_ceil(lines.len()));
             for waiter in waiters.filter(|waiter| !waiter.is_offered) {
-                let entry = self.tickets.get(&waiter.place.id).filter(|entry| fits(&entry.ticket));
+                let entry = self.tickets.get(&waiter.place.id);
+                let entry = entry.filter(|entry| self.is_eligible(slot, &entry.ticket));
                 let place = waiter.place.clone().ahead_by(queue.config.priority_s);
-                found.extend(entry.map(|entry| (place, &entry.ticket)));
+                found.extend(entry.map(|entry| (place, entry)));
             }
         }
         self.send_text(client.socket, to_json(&self.waiting_message(client, found)));
         Ok(())
     }
 
-    /// Sends the first tickets of all queues that no agent has answered.
-    pub(super) fn list_all_waiting(&mut self, client: &Client) -> Result<(), Error> {
+    /// Returns whether a step of its queue allows the agent a ticket, at whatever time.
+    pub(super) fn is_eligible(&self, slot: Slot, ticket: &Ticket) -> bool {
+        let Some(agent) = self.roster.get(slot) else { return false };
+        if let Some(name) = &ticket.agent {
+            return *name == *agent.name;
+        }
+        let has = |skill: &String| agent.level(skill) > 0;
+        let speaks =
+            ticket.language.as_ref().is_none_or(|code| has(&format!("{LANGUAGE_PREFIX}{code}")));
+        let mut steps = self.rules.queues.get(&ticket.queue).into_iter().flat_map(|it| &it.steps);
+        ticket.require.iter().all(has)
+            && steps.any(|step| step.skilled.contains(slot) && (speaks || step.config.any_language))
+    }
+
+    fn lines_of(&self, queue: Option<&str>) -> impl Iterator<Item = (&LineId, &Line)> {
+        self.tickets.lines.iter().filter(move |(id, _)| queue.is_none_or(|name| name == id.queue))
+    }
+
+    /// Sends the first tickets that no agent has answered.
+    pub(super) fn list_all_waiting(
+        &mut self,
+        client: &Client,
+        queue: Option<&str>,
+    ) -> Result<(), Error> {
         client.check_token(self.clock)?;
         let mut found = Vec::new();
-        for (id, line) in &self.tickets.lines {
+        for (id, line) in self.lines_of(queue) {
             let priority_s = self.rules.setting(&id.queue, |queue| queue.priority_s);
             for waiter in line.waiters.iter().take(LISTED_MAX + 1) {
                 let place = waiter.place.clone().ahead_by(priority_s);
-                found.extend(self.tickets.get(&place.id).map(|entry| (place, &entry.ticket)));
+                found.extend(self.tickets.get(&place.id).map(|entry| (place, entry)));
             }
         }
         self.send_text(client.socket, to_json(&self.waiting_message(client, found)));
         Ok(())
     }
 
-    fn waiting_message(&self, client: &Client, mut found: Vec<(Place, &Arc<Ticket>)>) -> Message {
+    fn waiting_message(&self, client: &Client, mut found: Vec<(Place, &Entry)>) -> Message {
         found.sort_by(|left, right| left.0.cmp(&right.0));
-        let tickets = found.iter().take(LISTED_MAX);
+        let tickets = found
+            .iter()
+            .take(LISTED_MAX)
+            .map(|(_, entry)| describe(&entry.ticket, self.agent_of(entry), client.claims.mask));
         Message::Waiting {
             now: self.clock.unix_ms,
-            tickets: tickets.map(|(_, ticket)| describe(ticket, client.claims.mask)).collect(),
+            tickets: tickets.collect(),
             more: found.len() > LISTED_MAX,
         }
     }
 }
 
-fn describe(ticket: &Ticket, is_masked: bool) -> WaitingTicket {
+fn describe(ticket: &Ticket, offered_to: Option<&str>, is_masked: bool) -> WaitingTicket {
     let call = ticket.call.as_ref();
     WaitingTicket {
         ticket: ticket.id.clone(),
@@ -130,6 +149,7 @@ fn describe(ticket: &Ticket, is_masked: bool) -> WaitingTicket {
         from: call.map(|call| call.shown_from(is_masked).to_owned()),
         to: call.map(|call| call.shown_to(is_masked).to_owned()),
         outbound: call.is_some_and(|call| call.is_outbound),
+        offered_to: offered_to.map(str::to_owned),
         data: ticket.data.clone(),
     }
 }

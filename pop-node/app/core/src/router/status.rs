@@ -54,6 +54,7 @@ impl Router {
             self.count_agents(&mut status, queue, clock);
             self.count_agents_by_channel(&mut status, queue);
             self.count_tickets(&mut status, queue, clock);
+            status.staffed = Some(self.staffed_channels(queue));
             statuses.insert(name.as_str(), status);
         }
         for (channel, classes) in &self.tickets.channels {
@@ -96,14 +97,31 @@ impl Router {
             let ringing = to_u32(line.waiters.iter().filter(|one| one.is_offered).count());
             let waiting = to_u32(line.waiters.len()) - ringing;
             let oldest_s = line.waiters.iter().map(wait_s).max().unwrap_or(0);
+            let callers = line.waiters.iter().filter(|one| !one.is_callback());
+            let oldest_caller_s = callers.map(wait_s).max().unwrap_or(0);
             let overdue = to_u32(line.waiters.iter().filter(is_overdue).count());
             status.waiting += waiting;
             status.ringing += ringing;
             status.oldest_s = status.oldest_s.max(oldest_s);
             update_channel(status, &id.channel, |counts| {
-                *counts = ChannelStatus { waiting, ringing, oldest_s, overdue, ..*counts };
+                *counts = ChannelStatus {
+                    waiting,
+                    ringing,
+                    oldest_s,
+                    oldest_caller_s,
+                    overdue,
+                    ..*counts
+                };
             });
         }
+    }
+
+    fn staffed_channels(&self, queue: &QueueRules) -> Vec<String> {
+        let staffed = self.roster.pools.iter().filter(|(_, pool)| {
+            let mut open = queue.steps.iter().filter(|step| step.is_open);
+            open.any(|step| !pool.available.intersection(&step.skilled).is_empty())
+        });
+        staffed.map(|(channel, _)| channel.clone()).collect()
     }
 
     fn count_agents_by_channel(&self, status: &mut QueueStatus, queue: &QueueRules) {

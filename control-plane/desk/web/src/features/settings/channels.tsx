@@ -10,6 +10,7 @@ import { Collection, editHref } from "./collection";
 import { usePresets } from "./editor/backends";
 import { useFirstQueue } from "./form/sources";
 import { type Message, t } from "./language";
+import { WidgetPreview } from "./widget-preview";
 
 const KINDS: Record<string, Message> = {
   chat: "Chat widget",
@@ -208,7 +209,12 @@ export function Channels() {
       starters={channels.data && starters}
       editor={() => ({
         aside: ({ storedName, version, values }) =>
-          storedName && <Check id={storedName} version={version} kind={values.kind} />,
+          (storedName || values.kind === "chat") && (
+            <>
+              {values.kind === "chat" && <WidgetPreview values={values} />}
+              {storedName && <Check id={storedName} version={version} kind={values.kind} />}
+            </>
+          ),
       })}
     />
   );

@@ -98,6 +98,22 @@ fn a_caller_keeps_the_place_when_the_next_team_takes_over() {
 }
 
 #[test]
+fn a_channel_is_staffed_while_an_available_agent_fits_an_open_step() {
+    let team =
+        |name, calendar: &str| QueueStep { calendar: calendar.into(), ..step(0, &[(name, 1)]) };
+    let mut scene = Scene::new(steps(&[team("riyadh", "morning"), team("manila", "afternoon")]));
+    let staffed = |scene: &Scene| scene.router.status(scene.now).queues[1].staffed.clone().unwrap();
+    scene.agent("night", json!({"skills": {"manila": 1}, "capacity": {"chat": 1}}));
+    assert_eq!(staffed(&scene), [""; 0]);
+    scene.agent("day", json!({"skills": {"riyadh": 1}, "capacity": {"voice": 1}}));
+    assert_eq!(staffed(&scene), ["voice"]);
+    scene.wait(120.0);
+    assert_eq!(staffed(&scene), ["chat"]);
+    scene.ok("night", json!({"type": "status", "status": "away"}));
+    assert_eq!(staffed(&scene), [""; 0]);
+}
+
+#[test]
 fn the_longest_idle_agent_is_chosen_and_an_away_one_stops_nothing() {
     let mut scene = Scene::plain();
     for name in ["dora", "cleo", "bea", "ann"] {

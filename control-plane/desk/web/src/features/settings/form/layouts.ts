@@ -10,8 +10,9 @@ const account = (keys: string): Layout => [["Account", `${keys} SECRETS`], ...RO
 export const LAYOUTS: Record<string, Layout> = {
   chat: [
     ["Website", "origins"],
+    // Beside the preview.
+    ["Appearance", "color side logo help_centre title welcome"],
     ...ROUTING,
-    ["Appearance", "color side logo title welcome help_centre"],
     ["Visitors", "ask_address mail_channel SECRETS"],
   ],
   email: [
@@ -52,10 +53,15 @@ export const LAYOUTS: Record<string, Layout> = {
     ["Forecast", "factors queues"],
     ["Roster", "teams leave"],
   ],
+  live: [
+    ["Service level (%)", "voice_percent chat_percent messenger_percent email_percent voicemail_percent"],
+    ["Alerts", "service_level_customers waiting_customers call_wait_s overdue_minutes no_agent_s long_call_minutes"],
+  ],
   workspace: [
-    ["General", "language country register dispositions away_reasons"],
+    ["General", "language country register dispositions conversation_dispositions away_reasons"],
     ["Calls", "vip_priority_s last_agent_days survey"],
     ["Call-backs", "callback_hours callback_grace_minutes callback_days callback_needs_open_queue"],
+    ["E-mail to users", "mail_notifications notification_channel"],
     ["Privacy", "transcribe_waiting mask_ibans retention"],
   ],
   bot: [

@@ -17,6 +17,10 @@ export const CHANNELS: Specs = {
   "chat.reply_minutes": { label: "Reply target (minutes)", example: "2" },
   "email.reply_minutes": { label: "Reply target (minutes)", example: "480" },
 
+  "chat.title": {
+    label: "Title",
+    hint: "Your company's name. It heads the widget and the help centre.",
+  },
   "chat.welcome": "Welcome text",
   origins: {
     label: "Websites",
