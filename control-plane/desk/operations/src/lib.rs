@@ -9,7 +9,7 @@ cfg_if::features! { if #[cfg(true)] {
     pub mod campaigns;
     mod setup;
     mod workforce;
-    mod reports;
-    mod live;
+    pub mod reports;
+    pub mod live;
     pub mod privacy;
 }}

@@ -17,14 +17,14 @@ on_both!(
 );
 
 /// Returns the conversation of a new customer.
-async fn arrive(site: &Site, kind: &str, sender: u64) -> String {
+pub(super) async fn arrive(site: &Site, kind: &str, sender: u64) -> String {
     site.deliver(kind, &Text { sender, ..Text::new("Hello") }, false).await.ok();
     site.run_jobs(now() + SECOND).await;
     let sql = "SELECT id FROM conversation ORDER BY number DESC LIMIT 1";
     site.desk.store.one(sql, args![]).await.unwrap().unwrap()
 }
 
-async fn change(client: &Client, id: &str, change: Value) {
+pub(super) async fn change(client: &Client, id: &str, change: Value) {
     client.send(&format!("PATCH /v1/conversations/{id}"), change).await.ok();
 }
 
@@ -69,7 +69,7 @@ async fn conversations_that_are_taken_and_answered_are_not_abandoned(site: Site)
     assert_eq!(hour, json!(["support", "chat", "api", 150, 150, 150]));
     let export = site.api.ask(&format!("GET /v1/tickets.csv?{query}")).await.text();
     assert_eq!(export.lines().count(), 151);
-    let first = export.lines().find(|line| line.ends_with(&ids[0])).unwrap();
+    let first = export.lines().find(|line| line.ends_with(&format!("{},,0", ids[0]))).unwrap();
     assert!(first.contains(",answered,,anna,") && first.contains(",150000,0,0,"), "{first}");
 }
 

@@ -4,6 +4,7 @@ import { CampaignPage } from "./features/campaigns/page";
 import { ArticlePage } from "./features/knowledge/article";
 import { KnowledgePage } from "./features/knowledge/list";
 import { LivePage } from "./features/live/page";
+import { LiveRules } from "./features/live/rules";
 import { PrivacyPage } from "./features/privacy/page";
 import { CallsPage } from "./features/quality/calls";
 import { EvaluationPage, QualityPage } from "./features/quality/page";
@@ -26,6 +27,7 @@ export const PAGES: Pages = {
   "/knowledge": KnowledgePage,
   "/knowledge/ID": ArticlePage,
   "/live": LivePage,
+  "/live/ID": LiveRules,
   "/menus": MenusPage,
   "/privacy": PrivacyPage,
   "/privacy/ID": PrivacyPage,

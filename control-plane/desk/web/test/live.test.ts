@@ -3,7 +3,14 @@ import { test } from "node:test";
 import type { Centre } from "../src/features/live/centre";
 import { linesOf } from "../src/features/live/lines";
 
-const chats = { queue: "support", channel: "web", medium: "chat", waiting_since: 1000, overdue: 0 };
+const chats = {
+  queue: "support",
+  channel: "web",
+  medium: "chat",
+  group: "chat",
+  waiting_since: 1000,
+  overdue: 0,
+} as const;
 
 test("Live shows the chats of another service, and counts its own only once", () => {
   const chat = { waiting: 10, ringing: 0, oldest_s: 9, overdue: 0, in_progress: 1, free: 0 };

@@ -19,6 +19,8 @@ use super::page::{click, fill, open};
 use crate::console::pages::inspect;
 use crate::run;
 
+const AGENT_PHONE: &str = "+12025550149";
+
 #[test]
 fn three_chats_and_an_e_mail_are_no_call_and_no_work_in_other_queues() {
     run(async {
@@ -27,6 +29,7 @@ fn three_chats_and_an_e_mail_are_no_call_and_no_work_in_other_queues() {
         let mut desk = init(mesh).await?;
         desk.edit("centre.toml", |text| text + "[queues.sales]\n")?;
         desk.connect(mesh, HOTLINE).await?;
+        mesh.meshctl_line("tenants set acme --destinations +1202").await?;
         let mail = MailServer::start(&mut desk).await?;
         desk.put("channel mail", "email", "secret", |text| MailServer::configure(&text, ""))
             .await?;
@@ -34,10 +37,13 @@ fn three_chats_and_an_e_mail_are_no_call_and_no_work_in_other_queues() {
         desk.serve().await?;
         let api = Api::new(&desk).await?;
         let working = add_agent(&api, "01").await?;
-        roster(&desk, &add_agent(&api, "02").await?)?;
-        let claims = json!({ "role": "agent", "capacity": { "voice": 1, "chat": 3, "email": 3 } });
-        let token = Tenant::open("acme", desk.dir.join("signing.key"))?.token(&working, &claims)?;
-        let agent = Client::log_in(&[mesh.app("fra1--apps")?.clone()], token).await?;
+        let absent = add_agent(&api, "02").await?;
+        roster(&desk, &absent)?;
+        let tenant = Tenant::open("acme", desk.dir.join("signing.key"))?;
+        let nodes = [mesh.app("fra1--apps")?.clone()];
+        let capacity = json!({ "voice": 1, "chat": 3, "email": 3 });
+        let claims = json!({ "role": "agent", "capacity": capacity, "phone": AGENT_PHONE });
+        let agent = Client::log_in(&nodes, tenant.token(&working, &claims)?).await?;
         agent.set_status("available").await?;
         mail.send("From: c@example.org\nSubject: Invoice\n\nWhere is it?").await?;
         await_active(&agent, 1).await?;
@@ -60,22 +66,35 @@ fn three_chats_and_an_e_mail_are_no_call_and_no_work_in_other_queues() {
             "support Chat 0 3 0",
         ];
         await_queues(&page, &expected).await?;
-        shows(&page, r"Late.*Agent 02\s+Late by 3\d min.*Agent 01\s+Writing.*Customer 3").await?;
-        page.wait_for(
-            "document.querySelectorAll('.work a[href^=\"/conversations/\"]').length === 4",
-        )
-        .await?;
+        shows(&page, r"Agent 01\s+Writing.*Customer \d.*1 more.*Agent 02\s+Late by 3\d min")
+            .await?;
+        set_rules(&page).await?;
 
         write_as_customer(&desk, 4).await?;
-        let callers = Callers::start(mesh, "fra1")?;
+        let callers = Callers::start(mesh, "iad1")?;
         callers.dial(CUSTOMER, HOTLINE);
         expected[1] = "support Calls 1 0 0";
         expected[3] = "support Chat 1 3 0";
         await_queues(&page, &expected).await?;
-        shows(&page, r"Waiting customers.*\+49.*Customer 4\s+<x-stranger>").await?;
+        shows(&page, r"Waiting customers.*\+49.*Called \+.*Customer 4\s+“<x-stranger>").await?;
+        shows(&page, r"Alerts\s+1\s+Rules\s+A wait is too long.*Calls in support").await?;
         inspect(&page, "desk-live-text").await?;
+        go(&page, "/reports").await?;
+        page.wait_for("document.querySelector('.nav [href=\"/live\"] .count.new')").await?;
+
+        let claims = json!({ "role": "service", "dial": ["+"] });
+        let service = Client::connect(&nodes, tenant.token("callbacks", &claims)?);
+        put_older_callbacks(&service).await?;
+        go(&page, "/live?queue=support").await?;
+        assign(&page, ".live-alerts li button", &working).await?;
+        shows(&page, r"Agent 01\s+On call.*\+49\d+\s+· \d+:\d\d").await?;
+        assign(&page, "[aria-label='Assign Customer 4']", &working).await?;
+        shows(&page, r"Nobody is waiting.*Agent 01.*4 more").await?;
         callers.agent.hang_up_all();
         check_reports(&page, &api).await?;
+        leave_pending(&api, &absent).await?;
+        go(&page, "/live").await?;
+        shows(&page, r"Agent 02\s+Offline\s+Pending or snoozed: 1").await?;
         check_on_a_phone(&page).await
     });
 }
@@ -110,6 +129,46 @@ async fn await_active(agent: &Client, count: usize) -> Result<()> {
         Ok((active.count() == count).then_some(()))
     })
     .await
+}
+
+async fn set_rules(page: &Page) -> Result<()> {
+    click(page, "Rules").await?;
+    fill(page, "[name=chat_percent]", "95").await?;
+    fill(page, "[name=call_wait_s]", "1").await?;
+    // On a slow machine, these would be further alerts.
+    fill(page, "[name=overdue_minutes]", "0").await?;
+    fill(page, "[name=waiting_customers]", "0").await?;
+    inspect(page, "desk-live-rules").await?;
+    click(page, "Save").await?;
+    shows(page, "Saved").await?;
+    go(page, "/live").await?;
+    shows(page, r"Calls.*Target: 80% in 20 sec.*Web chat.*Target: 95% in 2 min").await
+}
+
+/// They fill the router's list of the waiting calls of all queues.
+async fn put_older_callbacks(service: &Client) -> Result<()> {
+    for number in 0..20 {
+        let put = json!({
+            "type": "put", "ticket": format!("b{number}"), "queue": "sales", "channel": "voice",
+            "dial": { "to": CUSTOMER }, "priority_s": 3_600,
+        });
+        service.command(put).await?;
+    }
+    Ok(())
+}
+
+async fn assign(page: &Page, button: &str, agent: &str) -> Result<()> {
+    page.click(button).await?;
+    page.click(&format!("dialog [value*='{agent}']")).await?;
+    page.click("dialog [type=submit]").await?;
+    page.wait_for("!document.querySelector('dialog')").await
+}
+
+async fn leave_pending(api: &Api, agent: &str) -> Result<()> {
+    let live = api.get("/v1/live").await?;
+    let id = live["conversations"][0]["id"].as_str().context("no conversation")?;
+    let change = json!({ "agent": agent, "status": "pending" });
+    api.send(&format!("PATCH /v1/conversations/{id}"), &change).await.map(drop)
 }
 
 async fn await_queues(page: &Page, expected: &[&str]) -> Result<()> {

@@ -1,13 +1,27 @@
-//! What the page Live needs from the database. It gets calls and the agents' statuses from the router.
+//! What the page Live needs from the database, and its alerts. It gets calls and the agents' statuses from the router.
+
+mod alerts;
+mod conditions;
+mod levels;
+mod rules;
+mod waiting;
+
+use std::collections::BTreeMap;
 
 use anyhow::Result;
 use desk_platform::http::{Api, Context, Empty, NoParams};
 use desk_platform::roles::Scope;
+use desk_platform::settings::Section as _;
 use desk_platform::store::args;
-use desk_platform::{App, DAY, MINUTE, Timestamp, millis, now};
+use desk_platform::{App, DAY, HOUR, MINUTE, Timestamp, millis, now};
 use desk_records::ids::{ContactId, ConversationId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+pub use self::alerts::update as update_alerts;
+use self::levels::{Channels, LiveChannel};
+use self::rules::{ChannelGroup, Rules};
+use crate::reports::today::Today;
 
 const CONVERSATIONS_PER_AGENT: i64 = 8;
 
@@ -18,6 +32,8 @@ struct LiveLine {
     channel: String,
     /// The kind of the channel, such as `email`.
     medium: String,
+    #[serde(default)]
+    group: ChannelGroup,
     /// Without an owner.
     waiting: i64,
     /// The start of the longest of these waits.
@@ -63,6 +79,9 @@ struct Live {
 
 pub(crate) fn register(app: &mut App) {
     app.routes(routes);
+    app.settings::<Rules>();
+    app.add(desk_platform::revisions::Supervised("settings/live"));
+    app.periodic("alerts", alerts::INTERVAL, |desk| Box::pin(alerts::update(desk, now())));
 }
 
 fn routes(api: &mut Api) {
@@ -72,6 +91,15 @@ fn routes(api: &mut Api) {
         "Count the open conversations of each queue and agent, and list who is rostered now",
         read,
     );
+    let summary = "Compare today's service level of each kind of channel with its target";
+    api.route("GET /v1/live/summary", Scope::Supervise, summary, summarize);
+    let summary = "List the unassigned conversations, the most urgent first";
+    api.route("GET /v1/live/waiting", Scope::Supervise, summary, waiting::list);
+    api.route("GET /v1/live/alerts", Scope::Supervise, "List the alerts", alerts::list);
+    let summary = "Read the targets, and the thresholds of alerts";
+    api.route("GET /v1/live/rules", Scope::Supervise, summary, rules::read);
+    let summary = "Replace the targets, and the thresholds of alerts";
+    api.route("PUT /v1/live/rules", Scope::Supervise, summary, rules::put);
 }
 
 async fn read(cx: Context, _: NoParams, _: Empty) -> Result<Live> {
@@ -96,10 +124,58 @@ async fn read(cx: Context, _: NoParams, _: Empty) -> Result<Live> {
     let now = now();
     let reads_minors = cx.principal.has(Scope::Minors);
     let mut db = cx.store.snapshot().await?;
+    let mut lines: Vec<LiveLine> = db.all(lines, args![]).await?;
+    for line in &mut lines {
+        line.group = ChannelGroup::of(&line.medium);
+    }
     Ok(Live {
         now,
-        lines: db.all(lines, args![]).await?,
+        lines,
         conversations: db.all(conversations, args![reads_minors, CONVERSATIONS_PER_AGENT]).await?,
         shifts: db.all(&shifts, args![now - 2 * DAY, now]).await?,
+    })
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct SummaryQuery {
+    /// An IANA name. The default is UTC.
+    time_zone: Option<String>,
+    queue: Option<String>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct NextShift {
+    started_at: Timestamp,
+    agents: i64,
+}
+
+/// What changes slowly. The service levels may be 15 s old.
+#[derive(Serialize, JsonSchema)]
+struct LiveSummary {
+    channels: Vec<LiveChannel>,
+    /// The pending and snoozed conversations of each agent, in all queues.
+    pending: BTreeMap<String, i64>,
+    /// The next start of shifts, or end of a break, within 12 hours.
+    next_shift: Option<NextShift>,
+}
+
+async fn summarize(cx: Context, query: SummaryQuery, _: Empty) -> Result<LiveSummary> {
+    let queue = query.queue.unwrap_or_default();
+    let quarters = Today { time_zone: query.time_zone }.quarters(&cx).await?;
+    let quarters =
+        Vec::from_iter(quarters.iter().filter(|it| queue.is_empty() || it.queue == queue));
+    let pending = "SELECT agent, COUNT(*) FROM conversation \
+        WHERE state = 'active' AND work_status <> 'open' AND agent IS NOT NULL GROUP BY agent";
+    let next_shift = "SELECT started_at, COUNT(*) AS agents FROM shift WHERE started_at > $1 AND started_at <= $2 \
+        AND ($3 = '' OR queue = $3) GROUP BY started_at ORDER BY started_at LIMIT 1";
+    let now = now();
+    let mut db = cx.store.read().await?;
+    let targets = Rules::load(&mut db).await?.targets(&mut db).await?;
+    let channels = Channels::load(&mut db).await?;
+    Ok(LiveSummary {
+        channels: levels::summarize(&quarters, &channels, &targets, now),
+        pending: db.all::<(String, i64)>(pending, args![]).await?.into_iter().collect(),
+        next_shift: db.one(next_shift, args![now, now + 12 * HOUR, &queue]).await?,
     })
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use desk_platform::http::{Context, Empty};
+use desk_platform::store::Db;
 use desk_platform::{HOUR, Timestamp, now};
 use proto::centre::VOICE;
 use schemars::JsonSchema;
@@ -25,8 +26,8 @@ type Days<T> = Mutex<BTreeMap<Timestamp, (Timestamp, Arc<T>)>>;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Today {
-    time_zone: Option<String>,
+pub(crate) struct Today {
+    pub(crate) time_zone: Option<String>,
 }
 
 impl Today {
@@ -69,35 +70,45 @@ impl Today {
         Ok(totals)
     }
 
-    async fn read_hours(&self, cx: &Context) -> Result<Vec<LiveHour>> {
+    /// Returns the result of [`read_quarters`] for the day.
+    pub(crate) async fn quarters(&self, cx: &Context) -> Result<Arc<Vec<LiveHour>>> {
         let period = self.period()?;
-        let mut hours = BTreeMap::new();
-        let mut db = cx.store.snapshot().await?;
-        for channel in [VOICE, "chat", "email"] {
-            let selection = self.select(channel, Group::QuarterQueueAndChannel);
-            let zone = selection.zone()?;
-            let mut totals = Totals::new(&selection)?;
-            totals.add_tickets(&mut db, &selection, &period).await?;
-            if selection.has_conversations() {
-                totals.add_first_responses(&mut db, &selection, &period).await?;
-                totals.add_durations(&mut db, &selection, Source::Resolutions, &period).await?;
-            }
-            for ((_, key), sums) in totals.rows {
-                let (quarter, rest) = key.split_once(' ').context("a key has no quarter")?;
-                let (queue, name) = rest.rsplit_once(' ').context("a key has no queue")?;
-                let quarter = Timestamp::from_millis(quarter.parse()?);
-                let from = interval_start(quarter, Group::Hour, &zone)?;
-                let hour = hours.entry((from, channel, rest.to_owned())).or_insert_with(|| {
-                    let (queue, channel_name) = (queue.to_owned(), name.to_owned());
-                    LiveHour { from, queue, channel, channel_name, in_time: 0, counted: 0, done: 0 }
-                });
-                hour.in_time += sums.in_target;
-                hour.counted += sums.counted();
-                hour.done += if channel == VOICE { sums.done() } else { sums.resolved() };
-            }
-        }
-        Ok(hours.into_values().collect())
+        let read = async { read_quarters(&mut cx.store.snapshot().await?, &period, &period).await };
+        self.share(cx, read).await
     }
+}
+
+/// Returns a row for each quarter of an hour, queue and channel, in the order of time.
+pub(crate) async fn read_quarters(
+    db: &mut Db,
+    calls: &Range<Timestamp>,
+    conversations: &Range<Timestamp>,
+) -> Result<Vec<LiveHour>> {
+    let mut quarters = Vec::new();
+    for (channel, period) in [(VOICE, calls), ("chat", conversations), ("email", conversations)] {
+        let selection = Today { time_zone: None }.select(channel, Group::QuarterQueueAndChannel);
+        let mut totals = Totals::new(&selection)?;
+        totals.add_tickets(db, &selection, period).await?;
+        if selection.has_conversations() {
+            totals.add_first_responses(db, &selection, period).await?;
+            totals.add_durations(db, &selection, Source::Resolutions, period).await?;
+        }
+        for ((_, key), sums) in totals.rows {
+            let (quarter, rest) = key.split_once(' ').context("a key has no quarter")?;
+            let (queue, name) = rest.rsplit_once(' ').context("a key has no queue")?;
+            quarters.push(LiveHour {
+                from: Timestamp::from_millis(quarter.parse()?),
+                queue: queue.to_owned(),
+                channel,
+                channel_name: name.to_owned(),
+                in_time: sums.in_target,
+                counted: sums.counted(),
+                done: if channel == VOICE { sums.done() } else { sums.resolved() },
+            });
+        }
+    }
+    quarters.sort_by_key(|quarter| quarter.from);
+    Ok(quarters)
 }
 
 /// They may be 15 s old.
@@ -121,7 +132,7 @@ pub(super) async fn read_own(cx: Context, today: Today, _: Empty) -> Result<OwnF
     let sums = totals.rows.get(&(None, cx.principal.id.clone())).unwrap_or(&none);
     let own = sums.figures(false);
     Ok(OwnFigures {
-        answered: own.counts.answered,
+        answered: sums.handled_calls(),
         outbound: own.counts.outbound,
         resolved: sums.resolved(),
         handle_time_s: own.handle_time_s,
@@ -130,18 +141,18 @@ pub(super) async fn read_own(cx: Context, today: Today, _: Empty) -> Result<OwnF
 }
 
 #[derive(Clone, Serialize, JsonSchema)]
-struct LiveHour {
-    from: Timestamp,
-    queue: String,
+pub(crate) struct LiveHour {
+    pub(crate) from: Timestamp,
+    pub(crate) queue: String,
     /// `voice`, `chat` or `email`.
-    channel: &'static str,
+    pub(crate) channel: &'static str,
     /// `voice` for calls.
-    channel_name: String,
+    pub(crate) channel_name: String,
     /// The service level is `in_time` divided by `counted`.
-    in_time: i64,
-    counted: i64,
+    pub(crate) in_time: i64,
+    pub(crate) counted: i64,
     /// Answered calls in both directions, or resolved conversations.
-    done: i64,
+    pub(crate) done: i64,
 }
 
 /// It may be 15 s old.
@@ -153,9 +164,21 @@ pub(super) struct LiveDay {
 }
 
 pub(super) async fn read_centre(cx: Context, today: Today, _: Empty) -> Result<LiveDay> {
-    let hours = today.share(&cx, today.read_hours(&cx)).await?;
+    let zone = today.select(VOICE, Group::Hour).zone()?;
+    let quarters = today.quarters(&cx).await?;
+    let mut hours = BTreeMap::new();
+    for quarter in quarters.iter() {
+        let from = interval_start(quarter.from, Group::Hour, &zone)?;
+        let key = (from, quarter.channel, &quarter.queue, &quarter.channel_name);
+        let empty = || LiveHour { from, in_time: 0, counted: 0, done: 0, ..quarter.clone() };
+        let hour = hours.entry(key).or_insert_with(empty);
+        hour.in_time += quarter.in_time;
+        hour.counted += quarter.counted;
+        hour.done += quarter.done;
+    }
+    let hours = hours.into_values().collect();
     let agents = today.share(&cx, today.read_agents(&cx)).await?;
     let done = agents.rows.iter().filter(|((_, agent), _)| !agent.is_empty());
     let done = done.map(|((_, agent), sums)| (agent.clone(), sums.done())).collect();
-    Ok(LiveDay { hours: hours.to_vec(), done })
+    Ok(LiveDay { hours, done })
 }

@@ -146,7 +146,7 @@ impl Team {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Workforce {
     pub(super) time_zone: String,
-    pub(super) service_level_percent: u32,
+    pub(crate) service_level_percent: u32,
     pub(super) occupancy_percent: u32,
     pub(super) shrinkage_percent: u32,
     factors: Vec<Factor>,

@@ -8,12 +8,13 @@ import { t } from "./language";
 import type { Section } from "./routes";
 
 /** A filled count is unread or needs action, and a plain count is a total. */
-export function Count({ total, unread }: { total?: number; unread?: number }) {
+export function Count(props: { total?: number; unread?: number; label?: string }) {
+  const { total, unread, label } = props;
   if (!unread) return total ? <span class="count">{count(total)}</span> : null;
   return (
     <span class="count new">
       <span aria-hidden="true">{count(unread)}</span>
-      <span class="hidden">{t("Unread: {0}", unread)}</span>
+      <span class="hidden">{label ?? t("Unread: {0}", unread)}</span>
     </span>
   );
 }
@@ -82,8 +83,8 @@ export function Sidebar({ path, sections, tools, search, user }: SidebarProps) {
             </Fragment>
           ))}
         </nav>
-        {user}
       </div>
+      {user}
     </header>
   );
 }

@@ -79,9 +79,10 @@ pub(super) enum Command {
     Item { ticket: String, action: Action },
     Dial(Dial),
     Monitor { ticket: String, mode: MonitorMode },
+    Assign { ticket: String, agent: Option<String> },
     Watch { queues: Selection, agents: Selection },
     Describe,
-    Waiting,
+    Waiting { queue: Option<String> },
     Put(Box<Put>),
     Remove { ticket: String, result: Option<String>, code: Option<String> },
 }
@@ -204,7 +205,7 @@ impl Fields {
 
     fn command(mut self) -> Result<Command, Error> {
         const TYPES: &str = "hello, token, status, accept, decline, hold, record, transfer, \
-                             consult, talk, drop, end, done, recover, dial, monitor, waiting, describe, watch, put or remove";
+                             consult, talk, drop, end, done, recover, dial, assign, monitor, waiting, describe, watch, put or remove";
         let kind: String = self.required("type", TYPES)?;
         let action = match kind.as_str() {
             "hello" => {
@@ -222,7 +223,11 @@ impl Fields {
                 return Ok(Command::Watch { queues, agents: self.selection("agents")? });
             }
             "describe" => return Ok(Command::Describe),
-            "waiting" => return Ok(Command::Waiting),
+            "waiting" => return Ok(Command::Waiting { queue: self.optional_name("queue")? }),
+            "assign" => {
+                let agent = self.optional_name("agent")?;
+                return Ok(Command::Assign { ticket: self.name("ticket")?, agent });
+            }
             "put" => return Ok(Command::Put(Box::new(self.put()?))),
             "remove" => {
                 let ticket = self.name("ticket")?;
@@ -241,7 +246,7 @@ impl Fields {
             "talk" => Action::Talk(self.required("with", "caller, guest or all")?),
             "drop" => Action::Drop,
             "monitor" => {
-                let mode = self.required("mode", "listen, whisper, barge or off")?;
+                let mode = self.required("mode", "listen, whisper, barge, take_over or off")?;
                 return Ok(Command::Monitor { ticket: self.name("ticket")?, mode });
             }
             "dial" => {
@@ -303,6 +308,7 @@ impl Fields {
             last_agent: self.optional_name("last_agent")?,
             agent: self.optional_name("agent")?,
             data: self.data()?,
+            is_non_blocking: self.optional("non_blocking", BOOLEAN)?.unwrap_or(false),
             kind: if call.is_some() { TicketKind::Callback } else { TicketKind::Inbound },
             call,
             ..self.ticket()?
@@ -313,6 +319,9 @@ impl Fields {
         }
         if ticket.call.is_some() && (ticket.conversation.is_some() || ticket.skips_wrap_up) {
             return Err(Error::Field("conversation and skip_wrap_up", "absent in a call-back"));
+        }
+        if ticket.call.is_some() && ticket.is_non_blocking {
+            return Err(Error::Field("non_blocking", "absent in a call-back"));
         }
         if ticket.require.len() > REQUIRE_MAX || !ticket.require.iter().all(|name| is_user(name)) {
             return Err(Error::Field("require", SKILLS));

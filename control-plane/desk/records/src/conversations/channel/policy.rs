@@ -38,7 +38,7 @@ pub struct Policy {
 }
 
 impl Policy {
-    pub(crate) fn of_kind(kind: &str) -> Self {
+    pub fn of_kind(kind: &str) -> Self {
         Self { kind: kind.to_owned(), ..Self::default() }
     }
 
@@ -55,6 +55,10 @@ impl Policy {
         let matching =
             documents.filter(|it| parse_toml(&it.text).is_ok_and(|policy| test(&policy)));
         Ok(matching.map(|document| document.name).collect())
+    }
+
+    pub fn kind(&self) -> &str {
+        &self.kind
     }
 
     pub fn assignment(&self) -> Assignment {

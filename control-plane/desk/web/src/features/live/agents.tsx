@@ -13,10 +13,9 @@ import {
 } from "ui";
 import { useParam } from "ui/router";
 import type { Item } from "voxmesh";
-import { can, type Schemas, useUserNames } from "../../platform/api";
-import { callerName, duration, initials, span } from "../../platform/format";
-import { t } from "../../platform/language";
-import { iconOf } from "../../records/conversations/names";
+import { can, type Schemas, userOf, useUserNames } from "../../platform/api";
+import { callerName, duration, initials } from "../../platform/format";
+import { iconOf, visitorName } from "../../records/conversations/names";
 import {
   callIdOf,
   contactOf,
@@ -26,20 +25,39 @@ import {
   isTestCall,
 } from "../../records/tickets/items";
 import { stateOf, statusOf } from "../../records/tickets/names";
+import { t } from "../settings/language";
 import type { Centre, WatchedAgent } from "./centre";
 import { Monitor } from "./monitor";
 import { useContactNames } from "./names";
+import { waitText } from "./waiting";
+
+/** More would not fit into one line. */
+const CHIPS_MAX = 3;
 
 type Conversation = Schemas["LiveConversation"];
 
 interface Row {
   id: string;
   name: string;
-  /** Undefined for an owner of conversations whom the router does not know. */
+  /** Undefined for somebody whom the router does not know as an agent. */
   state?: WatchedAgent;
   /** Calls, and the tickets of other services. */
   items: Item[];
   conversations: Conversation[];
+  /** The number of pending and snoozed conversations. */
+  pending: number;
+}
+
+interface AgentsProps {
+  centre: Centre;
+  conversations: Conversation[];
+  pending: Record<string, number>;
+  done: Record<string, number>;
+  rostered: string[];
+  /** Their tickets. */
+  longCalls: string[];
+  now: number;
+  onError: (message: string) => void;
 }
 
 function groupOf({ state, items, conversations }: Row) {
@@ -48,94 +66,157 @@ function groupOf({ state, items, conversations }: Row) {
   return conversations.length > 0 ? "busy" : "available";
 }
 
-/** Sorts by name, with those who are offline last. */
-function rowsOf(centre: Centre, conversations: Conversation[], nameOf: (id: string) => string) {
+function rowsOf({ centre, conversations, pending }: AgentsProps, nameOf: (id: string) => string) {
   const rows = new Map<string, Row>();
   const rowOf = (id: string) => {
-    const state = centre.agents.get(id);
-    const items = state?.items.filter((item) => !conversationOf(item)) ?? [];
-    const row = rows.get(id) ?? { id, name: nameOf(id), state, items, conversations: [] };
+    const row = rows.get(id) ?? { id, name: nameOf(id), items: [], conversations: [], pending: 0 };
     rows.set(id, row);
     return row;
   };
-  for (const id of centre.agents.keys()) rowOf(id);
+  for (const [subject, state] of centre.agents) {
+    // A supervisor who has taken a call over has it under a second name.
+    const id = userOf(subject);
+    const items = state.items.filter((item) => !conversationOf(item));
+    if (id === subject) rowOf(id).state = state;
+    if (items.length > 0) rowOf(id).items.push(...items);
+  }
   for (const conversation of conversations)
     rowOf(conversation.agent).conversations.push(conversation);
+  for (const [id, count] of Object.entries(pending)) rowOf(id).pending = count;
   const isOffline = (row: Row) => Number(groupOf(row) === "offline");
   return [...rows.values()].sort(
     (left, right) => isOffline(left) - isOffline(right) || left.name.localeCompare(right.name),
   );
 }
 
-function activityOf(row: Row): State {
-  const item = row.items.find(isCall);
-  if (item) return stateOf(item);
-  if (groupOf(row) === "busy") return { tone: "busy", word: t("Writing") };
-  return statusOf(row.state ?? { status: "offline", reason: null });
+/** `since` is left out where a chip has the time. */
+function activityOf(row: Row): State & { since?: number } {
+  const isInDirectCall = row.state?.reason === "direct_call";
+  const call = isInDirectCall ? undefined : row.items.find(isCall);
+  if (call?.state === "active") return { tone: "busy", word: stateOf(call).word };
+  if (call) return { ...stateOf(call), since: call.since };
+  if (groupOf(row) === "busy" && !isInDirectCall) return { tone: "busy", word: t("Writing") };
+  return { ...statusOf(row.state ?? { status: "offline", reason: null }), since: row.state?.since };
 }
 
-function Work({ row, nameOf }: { row: Row; nameOf: (contact?: string) => string | undefined }) {
-  const link = (href: string) => (can("contacts") ? href : undefined);
-  const more = (row.conversations[0]?.agent_total ?? 0) - row.conversations.length;
+const shownConversations = ({ items, conversations }: Row) =>
+  conversations.slice(0, Math.max(0, CHIPS_MAX - 2 * items.length));
+const link = (href: string) => (can("contacts") ? href : undefined);
+const inboxOf = ({ id }: Row) => url`/inbox/all?agent=${id}`;
+
+function ItemChip(props: { item: Item; name?: string; isLong: boolean; now: number }) {
+  const { item, name, isLong, now } = props;
+  const call = isTestCall(item) ? "" : callIdOf(item);
+  const isRunning = isCall(item) && item.state !== "offered" && item.state !== "wrap_up";
+  const notes = [
+    !isCall(item) && item.queue,
+    isRunning && duration(now - (item.answered_at ?? item.since)),
+    isRunning && isLong && t("Long call"),
+    isRunning && (item.capture?.paused ?? item.recording_paused) && t("Recording paused"),
+  ];
   return (
-    <div class="row wrap work">
-      {row.items.map((item) => {
-        const call = isTestCall(item) ? "" : callIdOf(item);
-        return (
-          <a key={item.ticket} class="chip" href={call ? link(url`/calls/${call}`) : undefined}>
-            <Icon name={isCall(item) ? "phone" : "inbox"} kind="small" />
-            <bdi class="truncate">
-              {isCall(item)
-                ? nameOf(contactOf(item)) || callerName(customerOf(item))
-                : item.channel}
-            </bdi>
-            · {item.queue}
-          </a>
-        );
-      })}
-      {row.conversations.map(({ id, number, contact_id, medium, is_overdue }) => (
-        <a
-          key={id}
-          class={is_overdue ? "chip danger" : "chip"}
-          href={link(url`/conversations/${id}`)}
-        >
-          <Icon name={iconOf(medium)} kind="small" />
-          <bdi class="truncate">{nameOf(contact_id) || (number ? `#${number}` : t("Visitor"))}</bdi>
-          {is_overdue && `· ${t("Overdue")}`}
-        </a>
-      ))}
-      {more > 0 && (
-        <a class="link" href={link(url`/inbox/all?agent=${row.id}`)}>
-          {t("{0} more", more)}
-        </a>
-      )}
-    </div>
+    <a
+      class={isRunning && isLong ? "chip warn" : "chip"}
+      href={call ? link(url`/calls/${call}`) : undefined}
+      title={item.queue}
+    >
+      <Icon name={isCall(item) ? "phone" : "inbox"} kind="small" />
+      <bdi class="truncate">
+        {isCall(item) ? name || callerName(customerOf(item)) : item.channel}
+      </bdi>
+      {notes.map((note) => note && ` · ${note}`)}
+    </a>
   );
 }
 
-interface AgentsProps {
-  centre: Centre;
-  conversations: Conversation[];
-  done: Record<string, number>;
-  now: number;
-  onError: (message: string) => void;
+function ConversationChip({ conversation, name }: { conversation: Conversation; name?: string }) {
+  const { id, number, contact_id, medium, is_overdue } = conversation;
+  const unnamed = medium === "chat" || !number ? visitorName(contact_id) : `#${number}`;
+  return (
+    <a class={is_overdue ? "chip danger" : "chip"} href={link(url`/conversations/${id}`)}>
+      <Icon name={iconOf(medium)} kind="small" />
+      <bdi class="truncate">{name || unnamed}</bdi>
+      {is_overdue && `· ${t("Overdue")}`}
+    </a>
+  );
 }
 
-export function Agents({ centre, conversations, done, now, onError }: AgentsProps) {
+export function Agents(props: AgentsProps) {
+  const { centre, done, rostered, longCalls, now, onError } = props;
   const [shown, setShown] = useParam("agents", "all");
-  const userName = useUserNames();
-  const all = rowsOf(centre, conversations, userName);
+  const all = rowsOf(props, useUserNames());
   const inGroup = (group: string) => all.filter((row) => group === "all" || groupOf(row) === group);
   const rows = inGroup(shown);
   const contactName = useContactNames(
     rows.flatMap((row) => [
       ...row.items.map(contactOf),
-      ...row.conversations.map((one) => one.contact_id),
+      ...shownConversations(row).map((one) => one.contact_id),
     ]),
   );
   const setStatus = (agent: string, status: string) => {
     onError("");
     centre.socket?.send("status", { agent, status }).catch((error) => onError(error.message));
+  };
+  const status = (row: Row) => {
+    if (!row.state && !centre.socket?.isConnected) return undefined;
+    const { since, ...activity } = activityOf(row);
+    return (
+      <div class="row activity">
+        <Status {...activity} />
+        {since !== undefined && <span class="small muted num">{waitText(now - since)}</span>}
+        {row.state && (
+          <span class="chooser">
+            <Icon name="down" kind="small muted" />
+            <Select
+              label={t("Status of {0}", row.name)}
+              options={{ available: t("Available"), away: t("Away"), offline: t("Offline") }}
+              value={row.state.status}
+              onChange={(status) => setStatus(row.id, status)}
+            />
+          </span>
+        )}
+      </div>
+    );
+  };
+  const work = (row: Row) => {
+    const conversations = shownConversations(row);
+    const more = (row.conversations[0]?.agent_total ?? 0) - conversations.length;
+    return (
+      <div class="row wrap work">
+        {row.items.map((item) => (
+          <ItemChip
+            key={item.ticket}
+            item={item}
+            name={contactName(contactOf(item))}
+            isLong={longCalls.includes(item.ticket)}
+            now={now}
+          />
+        ))}
+        {conversations.map((one) => (
+          <ConversationChip key={one.id} conversation={one} name={contactName(one.contact_id)} />
+        ))}
+        {more > 0 && (
+          <a class="link" href={link(inboxOf(row))}>
+            {t("{0} more", more)}
+          </a>
+        )}
+        {row.pending > 0 && row.items.length + conversations.length === 0 && (
+          <span class="small muted">{t("Pending or snoozed: {0}", row.pending)}</span>
+        )}
+      </div>
+    );
+  };
+  const action = (row: Row) => {
+    if (row.items.some(({ state }) => state === "active" || state === "held"))
+      return <Monitor agent={row.id} items={row.items} onError={onError} />;
+    const hasConversations = row.conversations.length + row.pending > 0 && can("contacts");
+    return (
+      hasConversations && (
+        <a class="link" href={inboxOf(row)}>
+          {t("Inbox")}
+        </a>
+      )
+    );
   };
   const columns: Columns<Row> = {
     [t("Agent")]: ({ name }) => (
@@ -143,29 +224,13 @@ export function Agents({ centre, conversations, done, now, onError }: AgentsProp
         <span class="avatar tiny" aria-hidden="true">
           {initials(name)}
         </span>
-        {name}
+        <bdi class="truncate">{name}</bdi>
       </span>
     ),
-    [t("Status")]: (row) =>
-      row.state || centre.socket?.isConnected ? <Status {...activityOf(row)} /> : undefined,
-    [`#${t("Duration")}`]: ({ items, state }) => {
-      const call = items.find(isCall);
-      return call ? duration(now - call.since) : state && span(now - state.since);
-    },
-    [t("Working on")]: (row) => <Work row={row} nameOf={contactName} />,
+    [t("Status")]: status,
+    [t("Working on")]: work,
     [`#${t("Done today")}`]: ({ id }) => done[id] ?? 0,
-    [t("Action")]: ({ id, name, state }) =>
-      state && (
-        <div class="row">
-          <Select
-            label={t("Status of {0}", name)}
-            options={{ available: t("Available"), away: t("Away"), offline: t("Offline") }}
-            value={state.status}
-            onChange={(status) => setStatus(id, status)}
-          />
-          <Monitor agent={id} items={state.items} onError={onError} />
-        </div>
-      ),
+    [`#${t("Action")}`]: action,
   };
   const groups = { all: t("All"), busy: t("Working"), available: t("Available"), away: t("Away") };
   const options = Object.entries(groups).map(([group, name]) => [
@@ -180,8 +245,13 @@ export function Agents({ centre, conversations, done, now, onError }: AgentsProp
       onChange={setShown}
     />
   );
+  const present = all.filter((row) => groupOf(row) !== "offline" && rostered.includes(row.id));
+  const note =
+    rostered.length > 0 &&
+    centre.queues.size > 0 &&
+    t("{0} of {1} on the roster are logged in", present.length, new Set(rostered).size);
   return (
-    <Card title={t("Agents")} tools={tools} class="live-agents">
+    <Card title={t("Agents")} note={note} tools={tools} class="live-agents">
       <Table
         label={t("Agents")}
         rows={rows}

@@ -47,7 +47,8 @@ async function watch(centre: Centre, changed: () => void): Promise<Agent> {
   return socket;
 }
 
-export function useCentre(): Centre {
+/** An empty `queue` lists the waiting calls of all queues. */
+export function useCentre(queue: string): Centre {
   const [centre] = useState<Centre>(() => ({ queues: new Map(), agents: new Map(), waiting: [] }));
   const [, setVersion] = useState(0);
   const [attempt, setAttempt] = useState(0);
@@ -60,14 +61,16 @@ export function useCentre(): Centre {
         setTimeout(() => setAttempt(attempt + 1), RETRY_MS);
       },
     );
-    const timer = setInterval(() => {
-      if (centre.socket?.isConnected && !document.hidden)
-        centre.socket.send("waiting").catch(String);
-    }, LIVE);
-    return () => {
-      clearInterval(timer);
-      connecting.then((socket) => socket.close(), String);
-    };
+    return () => void connecting.then((socket) => socket.close(), String);
   }, [attempt]);
+  const isConnected = centre.socket?.isConnected;
+  useEffect(() => {
+    if (!isConnected) return;
+    const fields = { queue: queue || undefined };
+    const ask = () => document.hidden || centre.socket?.send("waiting", fields).catch(String);
+    ask();
+    const timer = setInterval(ask, LIVE);
+    return () => clearInterval(timer);
+  }, [isConnected, queue]);
   return centre;
 }

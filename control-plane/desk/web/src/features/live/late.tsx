@@ -2,7 +2,7 @@
 import { Badge, Card } from "ui";
 import { type Schemas, useUserNames } from "../../platform/api";
 import { clock, initials, span } from "../../platform/format";
-import { t } from "../../platform/language";
+import { t } from "../settings/language";
 import type { WatchedAgent } from "./centre";
 
 type Shift = Schemas["LiveShift"];
@@ -22,8 +22,14 @@ function absenceOf({ started_at, worked_until }: Shift, agent?: WatchedAgent) {
   return { since: worked_until, why: t("Offline since {0}.", clock(worked_until)) };
 }
 
-export function Late(props: { shifts: Shift[]; agents: Map<string, WatchedAgent>; now: number }) {
-  const { shifts, agents, now } = props;
+interface LateProps {
+  shifts: Shift[];
+  next?: Schemas["NextShift"] | null;
+  agents: Map<string, WatchedAgent>;
+  now: number;
+}
+
+export function Late({ shifts, next, agents, now }: LateProps) {
   const nameOf = useUserNames();
   const absent = shifts
     .flatMap((shift) => {
@@ -33,7 +39,7 @@ export function Late(props: { shifts: Shift[]; agents: Map<string, WatchedAgent>
     .sort((left, right) => left.since - right.since);
   const roster = (
     <a class="link" href="/workforce">
-      {t("Workforce")}
+      {t("Roster")}
     </a>
   );
   return (
@@ -41,7 +47,11 @@ export function Late(props: { shifts: Shift[]; agents: Map<string, WatchedAgent>
       title={t("Late")}
       note={absent.length > 0 && `${absent.length}`}
       tools={roster}
-      footer={t("Rostered now: {0}", shifts.length)}
+      footer={
+        next
+          ? t("Starting at {0}: {1}", clock(next.started_at), next.agents)
+          : t("Rostered now: {0}", shifts.length)
+      }
     >
       {absent.length === 0 && <p class="padded muted">{t("Nobody is late")}</p>}
       {absent.length > 0 && (
@@ -53,7 +63,7 @@ export function Late(props: { shifts: Shift[]; agents: Map<string, WatchedAgent>
                 {initials(nameOf(id))}
               </span>
               <div class="grow">
-                <div class="row">
+                <div class="row wrap">
                   <span class="medium truncate">{nameOf(id)}</span>
                   <Badge
                     tone={now - since < VERY_LATE_MS ? "warn" : "danger"}

@@ -12,6 +12,8 @@ export interface Line {
   channel: string;
   /** The configured channel of conversations, and its kind. */
   text?: { channel: string; medium: string };
+  /** Its tile, if anybody waits in it. */
+  group?: string;
   waiting: number;
   longestMs: number;
   overdue: number;
@@ -37,6 +39,7 @@ function routerLine(queue: string, channel: string, known: Partial<Counts>, hour
   return {
     queue,
     channel,
+    group: channel,
     waiting: counts.waiting + counts.ringing,
     longestMs: counts.oldest_s * 1000,
     overdue: counts.overdue,
@@ -73,6 +76,7 @@ function textLine(
     queue,
     channel,
     text: { channel: name, medium },
+    group: counts?.group,
     waiting: counts?.waiting ?? 0,
     longestMs: counts?.waiting_since ? now - counts.waiting_since : 0,
     overdue: counts?.overdue ?? 0,

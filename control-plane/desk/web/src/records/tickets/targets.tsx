@@ -18,7 +18,7 @@ interface Row {
   state?: State;
   load?: string;
   isAbsent: boolean;
-  /** The router has no connection to this colleague, as to every supervisor who is no agent. */
+  /** The router has no connection to this agent. */
   isDisconnected?: boolean;
 }
 
@@ -53,7 +53,7 @@ function describeColleague(
   presence?: Schemas["PresenceView"],
 ): Row {
   const target = { agent: id };
-  if (!takes_calls) return { target, name, isAbsent: false, isDisconnected: true };
+  if (!takes_calls) return { target, name, isAbsent: false };
   const now = presence?.items.find((agent) => agent.id === id);
   const status = statusOf(now ?? { status: "offline", reason: null });
   return {
@@ -72,12 +72,15 @@ interface TargetFieldProps {
   /** A call needs somebody now. A conversation can wait for a closed queue or an absent colleague. */
   isCall?: boolean;
   isChat?: boolean;
+  /** It lists no queues, and for a call only those who are free can be chosen. */
+  isAssignment?: boolean;
   /** Not offered. */
   except?: string | null;
 }
 
 /** A field of a form, which `readTarget` reads. While desk is down, it shows no presence. */
-export function TargetField({ isCall, isChat, except = me.value?.user?.id }: TargetFieldProps) {
+export function TargetField(props: TargetFieldProps) {
+  const { isCall, isChat, isAssignment, except = me.value?.user?.id } = props;
   const { queues, colleagues } = useTargets();
   const query = useQuery("GET /v1/presence", {}, PRESENCE_INTERVAL_MS);
   const presence = query.error ? undefined : query.data;
@@ -88,7 +91,7 @@ export function TargetField({ isCall, isChat, except = me.value?.user?.id }: Tar
       .filter((colleague) => colleague.id !== except && isListed(colleague))
       .map((colleague) => describeColleague(colleague, presence));
   const groups = {
-    [t("Queues")]: queues.map((queue) => describeQueue(queue, presence)),
+    [t("Queues")]: isAssignment ? [] : queues.map((queue) => describeQueue(queue, presence)),
     [t("Agents")]: describe(({ takes_calls }) => takes_calls),
     [t("Supervisors")]: describe((other) => !isCall && !other.takes_calls && canOwn(other)),
   };
@@ -101,7 +104,8 @@ export function TargetField({ isCall, isChat, except = me.value?.user?.id }: Tar
   const mayReturn = isChat && selected?.isDisconnected && !me.value?.user?.rights.is_outsourced;
   const option = (row: Row) => {
     const value = JSON.stringify(row.target);
-    const isDisabled = isCall && row.isAbsent;
+    const isBusy = isAssignment && row.state && row.state.tone !== "ok";
+    const isDisabled = isCall && (row.isAbsent || isBusy);
     return (
       <label key={value} class="row check">
         <input
@@ -118,14 +122,15 @@ export function TargetField({ isCall, isChat, except = me.value?.user?.id }: Tar
       </label>
     );
   };
+  const label = isAssignment ? t("Agent") : t("To a queue or a colleague");
   return (
     <div class="field tight">
-      <span>{t("To a queue or a colleague")}</span>
-      <Input label={t("Search queues and colleagues")} value={words} onInput={setWords} />
+      <span>{label}</span>
+      <Input label={isAssignment ? t("Search") : t("Search queues and colleagues")} value={words} onInput={setWords} />
       <div
         class="targets scroll"
         role="radiogroup"
-        aria-label={t("To a queue or a colleague")}
+        aria-label={label}
         tabIndex={0}
       >
         {found.length === 0 && <p class="muted">{t("Nothing was found.")}</p>}

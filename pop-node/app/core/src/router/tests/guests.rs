@@ -69,6 +69,21 @@ fn a_callback_needs_the_services_prefix_and_keeps_its_number_from_a_masked_agent
 }
 
 #[test]
+fn an_old_callback_is_not_the_longest_wait_of_a_caller() {
+    let mut scene = with_app();
+    scene.hello("desk", json!({"role": "service", "dial": ["+"]}), Value::Null);
+    let put = json!({
+        "type": "put", "ticket": "b", "queue": "sales", "channel": "voice", "dial": {"to": CUSTOMER},
+    });
+    scene.ok("desk", put);
+    scene.wait(20.0);
+    scene.call("c", json!({"queue": "sales"}));
+    scene.wait(5.0);
+    let calls = scene.router.status(scene.now).queues[0].channels["voice"];
+    assert_eq!([calls.oldest_s, calls.oldest_caller_s], [25, 5]);
+}
+
+#[test]
 fn an_expired_token_repeats_a_callback_but_names_no_new_number() {
     let chat = json!({"type": "put", "ticket": "t", "queue": "support", "channel": "chat"});
     let callback = |id: &str, to: &str| {

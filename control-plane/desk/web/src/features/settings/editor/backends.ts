@@ -87,11 +87,17 @@ const campaigns: Backend = {
   remove: (id) => request("DELETE /v1/campaigns/{id}", { id }),
 };
 
-/** Supervisors may change these settings, and no others. */
+/** Supervisors may change these settings and those of Live, and no others. */
 const workforce: Backend = {
   ...documents("settings"),
   find: async () => ({ stored: await request("GET /v1/workforce", { time_zone: timeZone }) }),
   put: (name, write) => request("PUT /v1/workforce", {}, numbered(write)).then(() => name),
+};
+
+const live: Backend = {
+  ...documents("settings"),
+  find: async () => ({ stored: await request("GET /v1/live/rules", {}) }),
+  put: (name, write) => request("PUT /v1/live/rules", {}, numbered(write)).then(() => name),
 };
 
 const tests: Backend = {
@@ -144,6 +150,7 @@ export function backendOf(kind: Kind, name: string): Backend {
   if (kind === "flow" || (kind === "settings" && name === "bot")) return withDrafts(kind);
   if (kind === "campaign") return campaigns;
   if (kind === "settings" && name === "workforce") return workforce;
+  if (kind === "settings" && name === "live") return live;
   const own = TELEPHONY.find((it) => it === kind);
   return own ? telephony(own) : documents(kind as DocumentKind);
 }

@@ -1,8 +1,14 @@
-// The fields of the general settings, case types, security and the scorecard.
-import type { Specs } from "./spec";
+// The fields of the general settings, case types, security, the scorecard and Live.
+import type { Spec, Specs } from "./spec";
+
+const threshold = (label: Spec["label"]): Spec => ({ label, hint: "0 turns it off." });
 
 export const SETTINGS: Specs = {
   dispositions: { label: "Outcomes", hint: "What agents choose from in wrap-up." },
+  conversation_dispositions: {
+    label: "Outcomes of conversations",
+    hint: "Without any, conversations have the outcomes of calls.",
+  },
   opt_out_dispositions: 'Further outcomes that mean "Do not call"',
   away_reasons: "Reasons for being away",
   register: { label: "Form of address", source: "register" },
@@ -10,6 +16,12 @@ export const SETTINGS: Specs = {
   last_agent_days: { label: "Prefer the last agent for (days)", hint: "0 turns it off." },
   transcribe_waiting: "Transcribe what callers say while they wait",
   mask_ibans: { label: "Mask IBANs in messages and notes", hint: "What is masked is lost." },
+  mail_notifications: "Send an e-mail about unread notifications",
+  notification_channel: {
+    label: "Mailbox for notifications and reports",
+    source: "mailbox",
+    hint: "Without a choice, it is the one for invitations, or else the first by name.",
+  },
   callback_hours: { label: "Calling hours", control: "week", empty: "Always" },
   callback_grace_minutes: "At any hour within (minutes)",
   callback_needs_open_queue: "Only while the queue is open",
@@ -54,4 +66,16 @@ export const SETTINGS: Specs = {
   call_s: "On calls (seconds)",
   message_s: "In chats (seconds)",
   email_s: "By e-mail (seconds)",
+
+  voice_percent: "Calls",
+  chat_percent: "Web chat",
+  messenger_percent: "Messengers",
+  email_percent: "E-mail",
+  voicemail_percent: "Voicemail",
+  service_level_customers: threshold("The last hour is below target, with at least (customers)"),
+  waiting_customers: threshold("Too many wait in a queue (customers)"),
+  call_wait_s: threshold("A caller has waited (seconds)"),
+  overdue_minutes: threshold("An unassigned conversation is overdue by (minutes)"),
+  no_agent_s: threshold("Customers wait while no agent fits (seconds)"),
+  long_call_minutes: threshold("A call has lasted (minutes)"),
 };
