@@ -9,3 +9,68 @@ ALTER TABLE callback ADD COLUMN congestions BIGINT NOT NULL DEFAULT 0;
 ALTER TABLE campaign ADD COLUMN congestion TEXT;
 ALTER TABLE campaign ADD COLUMN slowed_at BIGINT;
 ALTER TABLE campaign ADD COLUMN slowed_calls_per_minute BIGINT;
+
+-- What the menu or app has done with the call: screened, forwarded, closed or voicemail.
+ALTER TABLE call ADD COLUMN outcome TEXT;
+
+-- Reports look for the tickets of the other calls.
+ALTER TABLE call ADD COLUMN cached_has_ticket BIGINT;
+CREATE INDEX call_maybe_without_ticket ON call (started_at) WHERE cached_has_ticket IS NULL AND is_outbound = 0;
+
+-- A call of an unknown caller that screening has rejected.
+CREATE TABLE rejected_call (id TEXT PRIMARY KEY, started_at BIGINT NOT NULL);
+CREATE INDEX rejected_call_started ON rejected_call (started_at);
+
+ALTER TABLE ticket ADD COLUMN cached_is_warm_transfer BIGINT;
+ALTER TABLE ticket ADD COLUMN cached_call_result TEXT;
+ALTER TABLE ticket ADD COLUMN cached_first_contact BIGINT;
+CREATE INDEX ticket_partly_cached ON ticket (entered_at) WHERE (cached_wrap_ms IS NULL OR cached_call_result IS NULL);
+
+-- Of a resolution, once the customer's time to come back is over.
+ALTER TABLE timing ADD COLUMN first_contact BIGINT;
+CREATE INDEX timing_unsettled ON timing (ended_at) WHERE kind = 'resolution' AND first_contact IS NULL;
+
+CREATE TABLE saved_report (
+  id TEXT PRIMARY KEY,
+  definition TEXT NOT NULL, -- JSON
+  next_at BIGINT, -- null without a schedule
+  last_run TEXT -- JSON
+);
+
+-- A call without a ticket, as the agent's page has reported it.
+CREATE TABLE direct_call (
+  id TEXT PRIMARY KEY, -- the agent and the page's id of the call, with a space between them
+  agent TEXT NOT NULL,
+  short_code TEXT, -- null for a longer number, which may be a customer's
+  started_at BIGINT NOT NULL,
+  answered_at BIGINT,
+  ended_at BIGINT
+);
+CREATE INDEX direct_call_start ON direct_call (started_at);
+
+-- Who has passed an open chat to its owner, until the owner replies.
+ALTER TABLE conversation ADD COLUMN transferred_by TEXT;
+
+-- What a bulk change has done to one conversation.
+CREATE TABLE undo_record (
+  id TEXT PRIMARY KEY,
+  conversation_id TEXT NOT NULL REFERENCES conversation ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
+  author TEXT NOT NULL,
+  snapshots TEXT NOT NULL, -- before and after, as JSON
+  created_at BIGINT NOT NULL
+);
+CREATE INDEX undo_record_conversation ON undo_record (conversation_id);
+
+-- An e-mail to a user. It is kept for 30 days, and only its job has the text.
+CREATE TABLE user_mail (
+  id TEXT PRIMARY KEY,
+  account_id TEXT NOT NULL,
+  address TEXT NOT NULL,
+  purpose TEXT NOT NULL,
+  status TEXT NOT NULL,
+  problem TEXT,
+  created_at BIGINT NOT NULL
+);
+CREATE INDEX user_mail_account ON user_mail (account_id, id);
+ALTER TABLE account ADD COLUMN mails_notifications BIGINT NOT NULL DEFAULT 1;
+CREATE INDEX conversation_linked ON conversation (linked_id) WHERE linked_id IS NOT NULL;

@@ -73,6 +73,8 @@ async fn check(desk: &Desk, _: &mut Db, draft: &Draft) -> Result<()> {
 #[serde(deny_unknown_fields)]
 pub struct Settings {
     dispositions: Vec<String>,
+    /// Empty: conversations have the `dispositions` of calls.
+    conversation_dispositions: Vec<String>,
     #[serde(skip_serializing)]
     opt_out_dispositions: Vec<String>,
     away_reasons: Vec<String>,
@@ -96,6 +98,10 @@ pub struct Settings {
     pub transcribe_waiting: bool,
     #[serde(skip_serializing)]
     pub mask_ibans: bool,
+    #[serde(skip_serializing)]
+    pub mail_notifications: bool,
+    #[serde(skip_serializing)]
+    pub notification_channel: String,
     /// By language.
     pub survey: BTreeMap<String, Survey>,
     pub retention: Retention,
@@ -163,9 +169,11 @@ impl Section for Settings {
     const DEFAULT: &str = preset!("workspace");
 
     fn check(&self) -> Result<()> {
-        for (field, codes) in
-            [("dispositions", &self.dispositions), ("away_reasons", &self.away_reasons)]
-        {
+        for (field, codes) in [
+            ("dispositions", &self.dispositions),
+            ("conversation_dispositions", &self.conversation_dispositions),
+            ("away_reasons", &self.away_reasons),
+        ] {
             // The limit of the centre socket.
             let is_code =
                 |code: &String| (1..=64).contains(&code.len()) && !code.contains(char::is_control);
@@ -175,13 +183,18 @@ impl Section for Settings {
             );
         }
         ensure!(
-            self.opt_out_dispositions.iter().all(|code| self.dispositions.contains(code)),
+            self.opt_out_dispositions.iter().all(|code| {
+                self.dispositions.contains(code) || self.conversation_dispositions.contains(code)
+            }),
             invalid("opt_out_dispositions", "must be a choice of dispositions")
         );
         self.country().map_or(Ok(()), |country| check_country("country", country))?;
         let is_tag = read_language("language", &self.language)? == self.language;
         ensure!(is_tag, invalid("language", "must be written like de or es-MX"));
         ensure!(self.vip_priority_s <= 86_400, invalid("vip_priority_s", "must be at most 86400"));
+        if !self.notification_channel.is_empty() {
+            check_name("notification_channel", &self.notification_channel)?;
+        }
         self.callback_hours()?;
         check_range("callback_grace_minutes", self.callback_grace_minutes, 0..=1_440)?;
         check_range("callback_days", self.callback_days, 1..=30)?;

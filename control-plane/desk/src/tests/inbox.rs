@@ -8,8 +8,9 @@ use desk_platform::{DAY, MINUTE, SECOND, advance_clock, changes, now};
 use desk_records::inbox::reminders;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 
+use super::outbox::{finding, queued_mails};
 use super::providers::Text;
 use super::site::{Client, Reply, Site};
 
@@ -22,9 +23,11 @@ on_both!(
     minors_and_others_conversations_stay_hidden,
     signals_reach_only_those_whom_they_concern,
     a_mention_reaches_the_bell,
+    namesakes_have_distinct_names,
+    conversations_have_their_own_outcomes,
     the_bell_has_transfers_snoozes_and_deadlines,
     notifications_are_bounded_mailed_and_expired,
-    a_slow_mail_does_not_shorten_the_claim_on_the_next,
+    two_instances_queue_one_mail_which_ends_when_it_is_read,
     drafts_survive_and_a_note_never_becomes_a_reply,
     a_draft_is_sealed_exported_and_erased,
     a_colleague_sees_typing_and_a_stale_send_is_refused,
@@ -382,6 +385,27 @@ async fn on_postgres_a_signal_reaches_another_instance() {
     stream.until("conversation", &id).await;
 }
 
+async fn namesakes_have_distinct_names(site: Site) {
+    for email in ["lin@example.com", "sales@example.com", "sales@example.org"] {
+        let user = json!({ "email": email, "name": "Lin", "rights": { "roles": ["agent"] } });
+        site.api.send("POST /v1/users", user).await.ok();
+    }
+    let anna = Agent::with(&site, "anna", json!({})).await;
+    let all = anna.items("/v1/colleagues").await;
+    let mut names = Vec::from_iter(all.iter().map(|it| it["name"].as_str().unwrap()));
+    names.sort_unstable();
+    assert_eq!(names, ["Lin (lin)", "Lin (sales@example.com)", "Lin (sales@example.org)", "anna"]);
+}
+
+async fn conversations_have_their_own_outcomes(site: Site) {
+    let put = async |text: &str| site.put("settings/workspace", text, None).await;
+    put("conversation_dispositions = ['']").await.refused(400, "conversation_dispositions");
+    put("conversation_dispositions = ['Stop']\nopt_out_dispositions = ['Stop']").await.ok();
+    let settings = site.api.get("/v1/settings").await;
+    assert_eq!(settings["conversation_dispositions"], json!(["Stop"]));
+    assert_eq!(settings["dispositions"][0], "Resolved");
+}
+
 async fn a_mention_reaches_the_bell(site: Site) {
     let (anna, ben) = start(&site).await;
     let id = write(&site, 1).await;
@@ -464,39 +488,40 @@ async fn notifications_are_bounded_mailed_and_expired(site: Site) {
     assert_eq!(site.rows("notification").await.len(), 500);
     assert_eq!(ben.unread_kinds().await, ["mention"]);
 
-    let finding_after = async |delay| {
+    let problem_after = async |delay| {
         reminders::handle_due(&site.desk, now() + delay).await.unwrap();
-        reminders::check(&site.desk).await.map_err(|error| error.to_string())
+        site.run_jobs(now() + delay).await;
+        site.api.items("/v1/mail-failures").await.pop().map(|it| it["problem"].to_string())
     };
-    assert!(finding_after(9 * MINUTE).await.is_ok());
-    for delay in [11 * MINUTE, 22 * MINUTE] {
-        let failure = finding_after(delay).await.unwrap_err();
-        assert!(failure.contains("the channel email cannot send them to ben@"), "{failure}");
-    }
-    assert!(finding_after(DAY + MINUTE).await.is_ok(), "it gives up after a day");
-    assert_eq!(ben.unread_kinds().await, ["mention"]);
-    finding_after(31 * DAY).await.unwrap();
+    assert_eq!(problem_after(9 * MINUTE).await, None);
+    assert!(problem_after(11 * MINUTE).await.unwrap().contains("smtp"));
+    let found = finding(&site, "mail to users").await;
+    assert!(found.contains("ben@example.com has not got an e-mail"), "{found}");
+    advance_clock(DAY + MINUTE);
+    site.run_jobs(now()).await;
+    assert_eq!(site.rows("user_mail").await[0]["status"], "failed");
+    assert_eq!(queued_mails(&site).await, [Value::Null; 0], "it gives up after a day");
+    assert_eq!(site.rows("notification").await.len(), 500);
+    reminders::handle_due(&site.desk, now() + 30 * DAY).await.unwrap();
     assert!(site.rows("notification").await.is_empty());
 }
 
-async fn a_slow_mail_does_not_shorten_the_claim_on_the_next(site: Site) {
+async fn two_instances_queue_one_mail_which_ends_when_it_is_read(site: Site) {
     let (anna, ben) = start(&site).await;
-    let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let smtp = server.local_addr().unwrap();
-    site.channel("email", "", &format!("imap = 'imaps://127.0.0.1:1'\nsmtp = 'smtps://{smtp}'"))
-        .await;
-    tokio::spawn(async move {
-        while let Ok(_connection) = server.accept().await {
-            advance_clock(MINUTE);
-        }
-    });
+    site.channel("email", "", "imap = 'imaps://127.0.0.1:1'\nsmtp = 'smtps://127.0.0.1:1'").await;
     let id = write(&site, 1).await;
     anna.mention(&id, &ben.id).await.ok();
-    ben.mention(&id, &anna.id).await.ok();
-    reminders::handle_due(&site.desk, now() + 11 * MINUTE).await.unwrap();
-    let rows = site.rows("notification").await;
-    let [first, second] = [0, 1].map(|at| rows[at]["mail_at"].as_i64().unwrap());
-    assert!(Duration::from_millis(first.abs_diff(second)) >= MINUTE, "{rows:?}");
+    let other = site.sibling(&|text| text).await;
+    let due = now() + 11 * MINUTE;
+    tokio::try_join!(
+        reminders::handle_due(&site.desk, due),
+        reminders::handle_due(&other.desk, due)
+    )
+    .unwrap();
+    assert_eq!(site.rows("job").await.iter().filter(|job| job["kind"] == "user_mail").count(), 1);
+    ben.send("POST /v1/notifications/read", json!({})).await.ok();
+    site.run_jobs(due).await;
+    assert_eq!(site.rows("user_mail").await, []);
 }
 
 async fn drafts_survive_and_a_note_never_becomes_a_reply(site: Site) {

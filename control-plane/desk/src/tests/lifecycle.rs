@@ -17,6 +17,8 @@ on_both!(
     an_answered_mail_stays_with_its_owner_until_the_customer_writes,
     a_snooze_ends_at_its_time_on_any_instance,
     an_absent_owner_loses_a_chat_at_once_and_a_mail_at_half_time,
+    a_supervisor_keeps_a_chat_while_using_the_workspace,
+    a_transferred_chat_leads_the_list_until_its_owner_replies,
     a_disabled_user_returns_everything,
     a_reply_that_fails_is_owed_again_and_its_owner_is_told,
     an_agents_own_list_has_the_next_deadline_first,
@@ -236,6 +238,37 @@ async fn an_agents_own_list_has_the_next_deadline_first(site: Site) {
         let rows = agent.client.items(&format!("/v1/inbox?view=mine{order}")).await;
         assert_eq!(&rows[0]["conversation"]["id"], first);
     }
+}
+
+async fn a_supervisor_keeps_a_chat_while_using_the_workspace(site: Site) {
+    add_channels(&site, "").await;
+    let agent = Agent::new(&site, "agent").await;
+    let (lead, _) = site.user("lead", json!({ "roles": ["supervisor"] })).await;
+    let chat = site.write("api", "Hello").await;
+    agent.change(&chat, json!({ "agent": lead })).await.ok();
+    connect(&site, &[]);
+    wait(&site, 5 * MINUTE).await;
+    assert_eq!(standing(&site, &chat).await, json!(["active", "open", lead]));
+    wait(&site, 7 * MINUTE).await;
+    assert_eq!(standing(&site, &chat).await, unassigned());
+}
+
+async fn a_transferred_chat_leads_the_list_until_its_owner_replies(site: Site) {
+    add_channels(&site, "").await;
+    let [first, second] = [Agent::new(&site, "first").await, Agent::new(&site, "second").await];
+    let unanswered = mail(&site, 1, "").await;
+    first.change(&unanswered, json!({ "agent": second.id })).await.ok();
+    let chat = site.write("api", "Hello").await;
+    first.answer(&chat, "open").await;
+    first.change(&chat, json!({ "agent": second.id })).await.ok();
+    let rows = async || {
+        let rows = second.client.items("/v1/inbox?view=mine").await;
+        let all = rows.iter().map(|row| &row["conversation"]);
+        Value::from_iter(all.map(|it| json!([it["id"], it["transferred_by"]])))
+    };
+    assert_eq!(rows().await, json!([[chat, first.id], [unanswered, null]]));
+    second.answer(&chat, "open").await;
+    assert_eq!(rows().await, json!([[unanswered, null], [chat, null]]));
 }
 
 async fn a_disabled_user_returns_everything(site: Site) {

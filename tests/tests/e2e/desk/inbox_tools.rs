@@ -26,6 +26,9 @@ const LOSE_ANSWER: &str = "((fetch) => {
   };
 })(fetch)";
 
+const STOP_POLLS: &str = "[globalThis.startTimer = setTimeout.bind(globalThis),
+  globalThis.setTimeout = (action, ms) => (ms > 12_000 ? 0 : startTimer(action, ms))]";
+
 #[test]
 fn an_agent_uses_views_bulk_actions_macros_cases_and_keys() {
     run(async {
@@ -47,6 +50,8 @@ fn an_agent_uses_views_bulk_actions_macros_cases_and_keys() {
         let page = open(&browser, &format!("{}&no-password", link.trim())).await?;
 
         change_a_view_at_once(&page, &api).await?;
+        undo_and_follow_a_colleague(&page, &api, &desk).await?;
+        recognize_a_nameless_visitor(&page, &desk).await?;
         send_a_macro_twice(&page, &api).await?;
         wait_for_a_case(&page, &api).await?;
         forward(&page).await?;
@@ -62,6 +67,11 @@ async fn prepare(desk: &Desk, api: &Api) -> Result<()> {
     let actions = json!({ "status": "resolved", "add_labels": [label] });
     let reply = json!({ "title": "Refunded", "text": "It is refunded.", "purpose": "reply", "actions": actions });
     api.send("PUT /v1/articles/refunded/en", &reply).await?;
+    // They fill the first page, so the macro is on the second.
+    for number in 0..50 {
+        let reply = json!({ "title": "Other", "text": "Other", "purpose": "reply" });
+        api.send(&format!("PUT /v1/articles/other-{number}/en"), &reply).await?;
+    }
     let view = json!({ "name": "Team", "query": "view=all&channel=web", "is_shared": true });
     api.post("/v1/views", &view).await?;
     for number in 0..CHATS {
@@ -116,8 +126,11 @@ async fn change_a_view_at_once(page: &Page, api: &Api) -> Result<()> {
     )
     .await?;
     page.click(".bulk .resolve").await?;
-    shows(page, r"Changed: 50 of 51\s+Another agent has this conversation.\s+#\d+ Customer 07\s")
-        .await?;
+    shows(
+        page,
+        r"Changed: 50 of 51\s+Undo\s+Another agent has this conversation.\s+#\d+ Customer 07\s",
+    )
+    .await?;
     shows(page, r"Saved views\s+Team\s+4\b").await?;
 
     page.click("[aria-label=Filters]").await?;
@@ -127,6 +140,45 @@ async fn change_a_view_at_once(page: &Page, api: &Api) -> Result<()> {
     shows(page, r"Team\s+4\s+Usual\s+4\b").await?;
     let views = api.get("/v1/views").await?;
     ensure!(views["items"][1].is_null(), "a personal view is shared: {views}");
+    Ok(())
+}
+
+async fn undo_and_follow_a_colleague(page: &Page, api: &Api, desk: &Desk) -> Result<()> {
+    page.run(
+        "[...document.querySelectorAll('.inbox li input')].slice(1, 3).map((it) => it.click())",
+    )
+    .await?;
+    page.click(".bulk .resolve").await?;
+    shows(page, "Changed: 2 of 2").await?;
+    write_in_chat(desk, &json!({ "sub": "1", "name": "Customer 01" }), "2", "Hello again").await?;
+    click(page, "Undo").await?;
+    shows(page, r"Undone: 1 of 2\s+The customer has a newer conversation.*#\d+ Customer 01")
+        .await?;
+    inspect(page, "desk-bulk-undone").await?;
+    ensure!(find(api, "Customer 02").await?["state"] == "waiting");
+    page.click(".bulk [aria-label=Close]").await?;
+
+    // Only a change, and no poll, can now bring the message in the colleague's conversation.
+    page.run(STOP_POLLS).await?;
+    go(page, "/inbox/all").await?;
+    shows(page, "All open.*Customer 07").await?;
+    for (id, text) in [("2", "Are you there?"), ("3", "Anybody?")] {
+        write_in_chat(desk, &json!({ "sub": "7", "name": "Customer 07" }), id, text).await?;
+        shows(page, text.trim_end_matches('?')).await?;
+    }
+    page.run("globalThis.setTimeout = globalThis.startTimer").await
+}
+
+async fn recognize_a_nameless_visitor(page: &Page, desk: &Desk) -> Result<()> {
+    let mut names = Vec::<String>::new();
+    for text in ["First", "Second"] {
+        write_in_chat(desk, &json!({ "sub": "nameless" }), text, text).await?;
+        open_row(page, text).await?;
+        names.push(page.eval("document.querySelector('main h1').innerText").await?);
+        page.click("main .resolve").await?;
+        page.wait_for("!document.querySelector('.inbox').innerText.includes('Visitor')").await?;
+    }
+    ensure!(names[0].starts_with("Visitor ") && names[0] == names[1], "{names:?}");
     Ok(())
 }
 
@@ -195,8 +247,8 @@ async fn work_by_keys_on_a_phone(page: &Page) -> Result<()> {
     let is_sent =
         format!("document.querySelector('.outbound') && !document.querySelector({EDITOR:?}).value");
     page.wait_for(&is_sent).await?;
-    inspect(page, "desk-keys-phone").await?;
     page.wait_for("document.documentElement.scrollWidth === 390").await?;
+    inspect(page, "desk-keys-phone").await?;
     press(page, "Escape", "Escape").await?;
     press(page, "KeyE", "у").await?;
     shows(page, "Nobody is waiting.*Resolved: Customer 02").await

@@ -4,10 +4,11 @@ use anyhow::{Result, ensure};
 use chaos::lab::desk::Desk;
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use serde_json::json;
-use tests::console::{go, has_loaded, shows};
+use tests::console::{check_on_phone, go, has_loaded, shows};
 use tests::desk::{Api, CHAT_SECRET, HOTLINE, init, start_mesh, write_in_chat};
 
-use super::page::{click, fill, open, open_row, submit};
+use super::page::{click, fill, open, open_row, press, submit};
+use super::telephony::{give_certificate, grant_role};
 use crate::console::pages::{inspect, load_axe};
 use crate::run;
 
@@ -58,10 +59,15 @@ fn two_agents_are_alerted_mention_each_other_and_lose_no_text() {
         let mut desk = init(&scene.mesh).await?;
         desk.connect(&scene.mesh, HOTLINE).await?;
         desk.put("channel web", "chat", CHAT_SECRET, |text| text).await?;
+        give_certificate(&desk, &scene.mesh)?;
+        grant_role(&scene.mesh).await?;
         desk.serve().await?;
         let api = Api::new(&desk).await?;
+        let outcomes = json!({ "text": "conversation_dispositions = ['Refunded']" });
+        api.send("PUT /v1/documents/settings/workspace", &outcomes).await?;
         for [email, name, role] in [
             ["late@example.com", "Late shift", "agent"],
+            ["night@example.com", "Night shift", "agent"],
             ["lead@example.com", "Team lead", "supervisor"],
             ["privacy@example.com", "Officer", "privacy_officer"],
         ] {
@@ -77,13 +83,16 @@ fn two_agents_are_alerted_mention_each_other_and_lose_no_text() {
         accept_two_chats(&agent, &desk).await?;
         notice_a_message(&agent, &desk).await?;
         label_and_filter(&agent).await?;
+        stay_in_the_note(&agent).await?;
+        withdraw_a_reply(&agent).await?;
         keep_drafts_apart(&agent).await?;
         mention(&agent, &colleague).await?;
         send_too_late(&agent, &desk).await?;
         snooze_and_hand_over(&agent, &colleague).await?;
         accept_during_a_transfer(&agent, &desk).await?;
         resolve_and_go_on(&agent).await?;
-        resolve_on_a_phone(&colleague).await
+        resolve_on_a_phone(&colleague).await?;
+        super::blending::pass_a_call_on(&scene.mesh, &api, &agent, &colleague).await
     });
 }
 
@@ -129,7 +138,7 @@ async fn label_and_filter(agent: &Page) -> Result<()> {
     agent.click("[aria-label='Add or remove labels']").await?;
     agent.click(".labels .menu .check input").await?;
     agent.wait_for("document.querySelector('.item .tag')").await?;
-    fill(agent, OUTCOME, "Follow-up").await?;
+    fill(agent, OUTCOME, "Refunded").await?;
     open_row(agent, "Max").await?;
     fill(agent, ".settings [aria-label=Priority]", "urgent").await?;
     let await_rows = async |names: &str| {
@@ -143,8 +152,72 @@ async fn label_and_filter(agent: &Page) -> Result<()> {
     agent.click(".nav a[href*='label=']").await?;
     await_rows("Erika").await?;
     open_row(agent, "Erika").await?;
-    let outcome = format!("document.querySelector({OUTCOME:?}).value === 'Follow-up'");
+    let outcome = format!("document.querySelector({OUTCOME:?}).value === 'Refunded'");
     agent.wait_for(&format!("{outcome} && document.activeElement.matches({EDITOR:?})")).await
+}
+
+/// Sends it to whatever has the focus.
+async fn type_line(page: &Page, text: &str) -> Result<()> {
+    page.command("Input.insertText", json!({ "text": text })).await?;
+    press(page, "Enter", 0).await
+}
+
+async fn await_messages(page: &Page, kind: &str, texts: &str) -> Result<()> {
+    let all = format!("[...document.querySelectorAll('.message.{kind} .text')]");
+    page.wait_for(&format!("{all}.map((it) => it.innerText).join() === {texts:?}")).await
+}
+
+async fn stay_in_the_note(agent: &Page) -> Result<()> {
+    let is_ready = "document.activeElement.matches('.composer.note textarea:placeholder-shown')";
+    click(agent, "Internal note").await?;
+    for line in ["One", "Two"] {
+        agent.wait_for(is_ready).await?;
+        type_line(agent, line).await?;
+    }
+    await_messages(agent, "note", "One,Two").await?;
+    go(agent, "/inbox/mine").await?;
+    open_row(agent, "Max").await?;
+    shows(agent, "To Max").await?;
+    open_row(agent, "Erika").await?;
+    agent.wait_for(is_ready).await?;
+    agent.reload().await?;
+    load_axe(agent).await?;
+    agent.wait_for(is_ready).await?;
+
+    // A word that is typed outside the field begins with the key for Reply.
+    let word = "[...'refund'].map((key) => document.body.dispatchEvent(new KeyboardEvent('keydown', { key, bubbles: true })))";
+    agent.run(&format!("[document.activeElement.blur(), {word}]")).await?;
+    agent.run("new Promise((done) => setTimeout(done, 500))").await?;
+    agent.wait_for("document.querySelector('.composer.note')").await?;
+
+    click(agent, "Reply").await?;
+    agent.wait_for("document.activeElement.matches('.composer.reply textarea')").await?;
+    type_line(agent, "Three, @Team lead").await?;
+    shows(agent, "This mentions Team lead, but would go to the customer").await?;
+    inspect(agent, "desk-mention-in-reply").await?;
+    click(agent, "Make it a note").await?;
+    click(agent, "Save note").await?;
+    await_messages(agent, "note", "One,Two,Three, @Team lead").await?;
+    await_messages(agent, "outbound", "").await
+}
+
+async fn withdraw_a_reply(agent: &Page) -> Result<()> {
+    let await_excerpts = async |text: &str| {
+        let row = "document.querySelector('.item[aria-current] p').innerText";
+        agent.wait_for(&format!("{row} === {text:?}")).await
+    };
+    click(agent, "Reply").await?;
+    agent.wait_for("document.activeElement.matches('.composer.reply textarea')").await?;
+    type_line(agent, "Wrong window").await?;
+    await_excerpts("Wrong window").await?;
+    // The open conversation's timeline follows its messages only slowly.
+    open_row(agent, "Max").await?;
+    open_row(agent, "Erika").await?;
+    shows(agent, r"Timeline.*Wrong window").await?;
+    agent.click(".outbound .withdraw").await?;
+    submit(agent, "withdraw", &[]).await?;
+    shows(agent, r"Withdrawn reply.*Wrong window\s+you withdrew this reply").await?;
+    await_excerpts("It has the old address <x-stranger>").await
 }
 
 async fn keep_drafts_apart(agent: &Page) -> Result<()> {
@@ -170,6 +243,8 @@ async fn mention(agent: &Page, colleague: &Page) -> Result<()> {
     agent.click("[role=option]").await?;
     await_text(agent, "Is it paid? @Late shift ").await?;
     click(agent, "Save note").await?;
+    await_text(agent, "").await?;
+    click(agent, "Reply").await?;
     await_text(agent, REPLY).await?;
     colleague.click(".bell .count.new").await?;
     click(colleague, "you mentioned you in #").await?;
@@ -207,6 +282,14 @@ async fn snooze_and_hand_over(agent: &Page, colleague: &Page) -> Result<()> {
     click(colleague, "Keep editing").await?;
     submit(colleague, "transfer", &[]).await?;
     shows(agent, r"It is paid\..*Owner\s+You").await?;
+    shows(agent, "Late shift transferred Erika to you").await?;
+    // Max is urgent, and waits for a reply.
+    shows(agent, r"Needs your reply\s+Wait\s+Erika.*Transferred by Late shift.*Max").await?;
+    click(agent, "Internal note").await?;
+    inspect(agent, "desk-transferred").await?;
+    check_on_phone(agent, "desk-transferred", ".banner .button, .modes button, .audience").await?;
+    click(agent, "Open the conversation").await?;
+    agent.wait_for("!document.querySelector('.banner')").await?;
     click(colleague, "Take over").await?;
     shows(colleague, r"Owner\s+You").await
 }
@@ -216,8 +299,8 @@ async fn accept_during_a_transfer(agent: &Page, desk: &Desk) -> Result<()> {
     open_row(agent, "Max").await?;
     agent.click("[aria-label=Transfer]").await?;
     shows(agent, r"Agents\s+Late shift.*Supervisors\s+Team lead\s+Note for").await?;
-    fill(agent, "dialog input", "lead").await?;
-    shows(agent, "Team lead is not connected as an agent").await?;
+    fill(agent, "dialog input", "night").await?;
+    shows(agent, "Night shift is not connected as an agent").await?;
     write(desk, "Nora", "Do you ship to Norway?").await?;
     // A script could also click a button that the dialog has made inert.
     let accept = "[...document.querySelectorAll('.banner .answer')].find((it) => {
@@ -227,7 +310,7 @@ async fn accept_during_a_transfer(agent: &Page, desk: &Desk) -> Result<()> {
     agent.wait_for(accept).await?;
     agent.run(&format!("{accept}.click()")).await?;
     agent.wait_for("!document.querySelector('.banner')").await?;
-    agent.wait_for("document.querySelector('dialog input').value === 'lead'").await?;
+    agent.wait_for("document.querySelector('dialog input').value === 'night'").await?;
     agent.click("dialog header button").await
 }
 

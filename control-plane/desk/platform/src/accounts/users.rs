@@ -19,6 +19,7 @@ use crate::{Desk, audit};
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 struct Colleague {
     id: UserId,
+    /// Namesakes have the start of their e-mail address added, in brackets.
     name: String,
     takes_calls: bool,
     /// Whether the user can own a conversation, as agents and supervisors can.
@@ -52,6 +53,22 @@ pub(super) fn routes(api: &mut Api) {
     );
 }
 
+/// Makes the names of enabled users unique, because a mention is only a name.
+fn distinguish_namesakes(users: &mut [User]) {
+    let mut by_name = std::collections::BTreeMap::<String, Vec<&mut User>>::new();
+    for user in users.iter_mut().filter(|user| !user.rights.is_disabled) {
+        by_name.entry(user.name.clone()).or_default().push(user);
+    }
+    let mailbox = |user: &User| user.email.split('@').next().unwrap_or_default().to_owned();
+    for namesakes in by_name.into_values().filter(|all| all.len() > 1) {
+        let mailboxes = Vec::from_iter(namesakes.iter().map(|user| mailbox(user)));
+        for (user, own) in namesakes.into_iter().zip(&mailboxes) {
+            let is_unique = mailboxes.iter().filter(|other| *other == own).count() == 1;
+            user.name = format!("{} ({})", user.name, if is_unique { own } else { &user.email });
+        }
+    }
+}
+
 /// Every workspace polls the names, so they are read again only when the sum of the users' versions has changed.
 type ColleagueCache = tokio::sync::Mutex<(i64, Vec<Colleague>)>;
 
@@ -61,8 +78,9 @@ async fn list_names(cx: Context, _: NoParams, _: Empty) -> Result<List<Colleague
     let cache = cx.state::<ColleagueCache>();
     let mut cache = cache.lock().await;
     if cache.0 != versions {
-        let users = User::all(&mut cx.store.read().await?).await?.into_iter();
-        *cache = (versions, users.map(Colleague::from).collect());
+        let mut users = User::all(&mut cx.store.read().await?).await?;
+        distinguish_namesakes(&mut users);
+        *cache = (versions, users.into_iter().map(Colleague::from).collect());
     }
     Ok(cache.1.clone().into())
 }

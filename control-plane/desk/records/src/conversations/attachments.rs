@@ -177,6 +177,9 @@ impl Attachment {
     }
 
     pub async fn read(&self, desk: &Desk) -> Result<Vec<u8>> {
+        if let Some(bytes) = &self.bytes {
+            return Ok(bytes.to_vec());
+        }
         let key = self.key.as_ref().ok_or_else(|| not_found("file"))?;
         let sealed = desk.files.get(&format!("{FOLDER}/{}", self.id)).await;
         key.open_bytes(&self.id, sealed.map_err(|error| unavailable(&error, "run desk check"))?)
@@ -351,7 +354,10 @@ pub(super) async fn download_public(
         None => header("referer")
             .is_some_and(|page| page.starts_with(&format!("{}/chat/", cx.config.url))),
     };
-    let found = found.filter(|(_, message)| message.kind != Kind::Inbound || is_widget);
+    // A withdrawn reply has become a note.
+    let found = found.filter(|(_, message)| {
+        message.kind == Kind::Outbound || (message.kind == Kind::Inbound && is_widget)
+    });
     let file = found.and_then(|(_, message)| message.content.attachments.into_iter().nth(index));
     file.ok_or_else(|| not_found("file"))?.download(&cx).await
 }

@@ -9,7 +9,7 @@ use desk_platform::store::{Db, args};
 
 use super::Conversation;
 use super::events::ConversationDeleted;
-use super::message::Message;
+use super::message::{Content, Message};
 use super::message_view::MessageView;
 use crate::contacts::{Contact, Person};
 use crate::ids::ConversationId;
@@ -85,7 +85,11 @@ pub(super) async fn export_messages(
     messages: Vec<Message>,
 ) -> Result<()> {
     let mut lines = String::new();
-    for message in messages {
+    for mut message in messages {
+        // It may have been meant for another customer.
+        if let withdrawal @ Some(_) = message.content.withdrawal.take() {
+            message.content = Content { withdrawal, ..Content::default() };
+        }
         let files = message.content.attachments.iter().chain(&message.content.html).enumerate();
         for (index, file) in Vec::from_iter(files.filter(|(_, file)| file.is_stored())) {
             let name = format!("attachments/{}/{index}-{}", message.id, file.name);
@@ -102,7 +106,7 @@ pub(super) struct Marks;
 #[async_trait]
 impl PersonalData for Marks {
     fn tables(&self) -> &'static [&'static str] {
-        &["blocked_sender", "idle_mark", "rating"]
+        &["blocked_sender", "idle_mark", "rating", "undo_record"]
     }
 
     async fn export(&self, _: &Context, _: &Person, _: &mut Archive) -> Result<()> {

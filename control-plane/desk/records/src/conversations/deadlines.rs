@@ -12,7 +12,7 @@ use super::activity::Cause;
 use super::channel::policy::Policy;
 use super::events::{ResponseOverdue, SnoozeEnded};
 use super::message::Event;
-use super::presence::{Presence, RECONNECTION_TIME};
+use super::presence::RECONNECTION_TIME;
 use super::status::Status;
 use super::{BOT, Conversation, ROUTER, State, channel, owners};
 use crate::ids::ConversationId;
@@ -62,7 +62,12 @@ async fn release_all(desk: &Desk, now: Timestamp) -> Result<()> {
     let agents: Vec<(UserId, bool)> = db.all(sql, args![]).await?;
     let sql =
         "SELECT DISTINCT agent FROM conversation WHERE state = 'active' AND work_status = 'open'";
-    let mut absent: Vec<UserId> = db.all(sql, args![]).await?;
+    let mut absent = Vec::new();
+    for agent in db.all::<UserId>(sql, args![]).await? {
+        if owners::is_absent(desk, &mut db, &agent).await? {
+            absent.push(agent);
+        }
+    }
     let keeping = Policy::channels(&mut db, Policy::keeps_owner).await?;
     drop(db);
     for (agent, has_minor) in &agents {
@@ -75,8 +80,6 @@ async fn release_all(desk: &Desk, now: Timestamp) -> Result<()> {
         };
         handle(desk, Case::OwnerWithoutRight, condition, args![agent], now).await?;
     }
-    let presence = Presence::of(desk);
-    absent.retain(|agent| presence.is_absent(agent));
     for agents in absent.chunks(BATCH as usize) {
         let condition = format!(
             "state = 'active' AND work_status = 'open' AND (kind <> 'email' OR release_at <= $1) AND agent IN ({}){}",
@@ -161,7 +164,9 @@ impl Conversation {
             {
                 self.set_pending(db, ROUTER).await?;
             }
-            (Case::AbsentOwner, Some(agent)) if is_open && Presence::of(desk).is_absent(&agent) => {
+            (Case::AbsentOwner, Some(agent))
+                if is_open && owners::is_absent(desk, db, &agent).await? =>
+            {
                 // An owner who was given it while away has as long to connect as one who has just left.
                 let has_had_time = self.assigned_at.is_none_or(|at| at + RECONNECTION_TIME <= now);
                 let is_late =

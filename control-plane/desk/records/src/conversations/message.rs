@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::Conversation;
 use super::activity::Activity;
 use super::attachments::Attachment;
+use super::mail::delivery::Deliveries;
 use super::mail::headers::Headers;
 use super::message_context::MessageContext;
 use crate::ids::{CallId, ConversationId};
@@ -92,6 +93,16 @@ pub struct Edit {
     pub first_text: String,
 }
 
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "MessageWithdrawal")]
+pub struct Withdrawal {
+    /// A user's id, or `token:NAME`.
+    pub by: String,
+    pub at: Timestamp,
+    /// The visitor's open widget had shown it.
+    pub was_read: bool,
+}
+
 /// The article that the bot has answered from.
 #[derive(Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "MessageSource")]
@@ -121,6 +132,12 @@ pub struct Content {
     pub translations: BTreeMap<String, String>,
     /// Why it cannot be read, or was not delivered.
     pub problem: Option<String>,
+    /// Of its e-mail.
+    #[serde(skip_serializing_if = "Deliveries::is_empty")]
+    pub deliveries: Deliveries,
+    /// The ids of a chat's later replies that are in its e-mail.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub mailed_with: Vec<String>,
     pub event: Option<Event>,
     pub activity: Option<Activity>,
     pub mentions: Vec<UserId>,
@@ -134,6 +151,8 @@ pub struct Content {
     pub edit: Option<Edit>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_deleted: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub withdrawal: Option<Withdrawal>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub guessed_charset: Option<String>,
     /// The call in which it was left or said.

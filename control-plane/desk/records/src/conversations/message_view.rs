@@ -10,8 +10,9 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::activity::Activity;
+use super::mail::delivery::Delivery;
 use super::mail::headers::Headers;
-use super::message::{Edit, Event, Kind, Message, Source, Status, Translation};
+use super::message::{Edit, Event, Kind, Message, Source, Status, Translation, Withdrawal};
 use super::message_context::MessageContext;
 use crate::ids::CallId;
 
@@ -31,7 +32,7 @@ pub(crate) struct MessageView {
     kind: Kind,
     /// A user's id, `token:NAME`, `bot`, `router`, or `external` for the provider's own app. Empty for the customer.
     author: String,
-    /// Only of an outbound message.
+    /// Only of an outbound message. That of an e-mail is the customer's, or else the first recipient's.
     status: Option<Status>,
     at: Timestamp,
     text: String,
@@ -51,12 +52,16 @@ pub(crate) struct MessageView {
     translations: BTreeMap<String, String>,
     /// Why it cannot be read, or was not delivered.
     problem: Option<String>,
+    /// The status of each recipient of its e-mail, from the first attempt on.
+    deliveries: Vec<Delivery>,
     is_automatic: bool,
     /// What it refers to, or which kind of structured content its text stands for.
     context: Vec<MessageContext>,
     edit: Option<Edit>,
     /// Its author has deleted it. Only a legal hold keeps its content.
     is_deleted: bool,
+    /// Only of a note that was a reply in a web chat.
+    withdrawal: Option<Withdrawal>,
     /// The character set in which desk has read an e-mail that declares none, or a wrong one.
     guessed_charset: Option<String>,
     /// The call in which it was left or said.
@@ -100,10 +105,12 @@ impl From<Message> for MessageView {
             original: content.original,
             translations: content.translations,
             problem: content.problem,
+            deliveries: if kind == Kind::Outbound { content.deliveries.0 } else { Vec::new() },
             is_automatic: content.is_automatic,
             context: content.context,
             edit: content.edit,
             is_deleted: content.is_deleted,
+            withdrawal: content.withdrawal,
             guessed_charset: content.guessed_charset,
             call_id: content.call_id,
             source: content.source,
@@ -127,7 +134,17 @@ impl MessageView {
         let mut view = Self::from(message);
         if cx.principal.is_outsourced() {
             view.mail = view.mail.map(Headers::without_addresses);
+            view.problem.iter_mut().for_each(remove_addresses);
+            for delivery in &mut view.deliveries {
+                delivery.address.clear();
+                delivery.problem.iter_mut().for_each(remove_addresses);
+            }
         }
         view
     }
+}
+
+/// A mail server repeats the address that it refuses.
+fn remove_addresses(problem: &mut String) {
+    *problem = problem.split_inclusive(' ').filter(|word| !word.contains('@')).collect();
 }

@@ -35,9 +35,11 @@ mod spam;
 mod status;
 pub mod test_message;
 mod timing;
+mod undo;
 pub mod upgrade;
 pub mod view;
 pub mod voicemail;
+mod withdrawal;
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -97,6 +99,7 @@ pub fn register(app: &mut App) {
     });
     app.periodic("timings", SWEEP_INTERVAL, |desk| Box::pin(timing::delete_orphans(desk)));
     app.periodic("attachments", SWEEP_INTERVAL, |desk| Box::pin(attachments::sweep(desk, now())));
+    app.periodic("undo records", SWEEP_INTERVAL, |desk| Box::pin(undo::delete_expired(desk)));
     app.folder(attachments::FOLDER);
     personal_data::declare(app, data::Conversations);
     labels::register(app);
@@ -151,7 +154,7 @@ pub struct Row {
     position: i64,
     pub created_at: Timestamp,
     pub updated_at: Timestamp,
-    received_at: Option<Timestamp>,
+    pub(crate) received_at: Option<Timestamp>,
     pub queued_at: Option<Timestamp>,
     pub answered_at: Option<Timestamp>,
     pub closed_at: Option<Timestamp>,
@@ -175,6 +178,7 @@ pub struct Row {
     pub close_reason: Option<CloseReason>,
     awaited_case_id: Option<CaseId>,
     pub is_forward: bool,
+    transferred_by: Option<String>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -401,6 +405,7 @@ impl Conversation {
             ("linked_id", (&row.linked_id).into()),
             ("close_reason", label(&row.close_reason)),
             ("is_forward", row.is_forward.into()),
+            ("transferred_by", row.transferred_by().into()),
             ("synced_at", row.updated_at.into()),
             ("bot_outcome", label(&row.bot_outcome)),
         ];

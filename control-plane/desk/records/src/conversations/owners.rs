@@ -2,13 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use anyhow::Result;
-use desk_platform::Desk;
 use desk_platform::access::users::{Rights, User};
 use desk_platform::ids::UserId;
 use desk_platform::roles::Scope;
 use desk_platform::store::{Db, args};
+use desk_platform::{Desk, now};
+
+use super::presence::Presence;
+
+/// A session's use is stored every five minutes, and a hidden tab sends a request as often.
+const SESSION_IDLE: Duration = Duration::from_mins(11);
 
 type Owners = Arc<BTreeMap<UserId, Rights>>;
 
@@ -32,4 +38,17 @@ pub(super) async fn load(desk: &Desk, db: &mut Db) -> Result<Owners> {
     let owners = Owners::new(users.filter(|(_, rights)| can_own(rights)).collect());
     *cache.0.lock().unwrap_or_else(PoisonError::into_inner) = (versions, owners.clone());
     Ok(owners)
+}
+
+/// Asks the router about an agent. A supervisor who is no agent is there while a session is in use.
+pub(super) async fn is_absent(desk: &Desk, db: &mut Db, owner: &UserId) -> Result<bool> {
+    if !Presence::of(desk).is_absent(owner) {
+        return Ok(false);
+    }
+    if load(desk, db).await?.get(owner).is_none_or(Rights::is_agent) {
+        return Ok(true);
+    }
+    let sql = "SELECT id FROM credential WHERE account_id = $1 AND kind IN ('session', 'link_session') \
+        AND expires_at > $2 AND COALESCE(used_at, created_at) > $3 LIMIT 1";
+    Ok(!db.exists(sql, args![owner, now(), now() - SESSION_IDLE]).await?)
 }

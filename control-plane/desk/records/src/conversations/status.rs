@@ -17,7 +17,6 @@ use super::activity::{Activity, Cause};
 use super::channel::policy::Policy;
 use super::events::{ConversationClosed, DeliveryFailed, OwnerChanged};
 use super::message::{Content, Event, Kind, Message};
-use super::presence::Presence;
 use super::timing::Outcome;
 use super::{BOT, Conversation, ROUTER, Row, State, channel, owners};
 use crate::contacts::Person;
@@ -94,6 +93,11 @@ impl Row {
         self.awaited_case_id.clone().filter(|_| self.status() == Status::Snoozed)
     }
 
+    /// Returns who has passed an open chat to an owner who has not replied since.
+    pub(super) fn transferred_by(&self) -> Option<&str> {
+        self.transferred_by.as_deref().filter(|_| self.state == State::Active && !self.is_paused())
+    }
+
     pub fn owner(&self) -> Option<&UserId> {
         self.agent.as_ref().filter(|_| self.state == State::Active)
     }
@@ -165,7 +169,7 @@ impl Conversation {
         self.add_activity(db, author, Activity::Opened { cause }).await?;
         if self.kind != channel::EMAIL
             && !matches!(cause, Cause::User)
-            && Presence::of(desk).is_absent(&agent)
+            && owners::is_absent(desk, db, &agent).await?
             && !self.policy(db).await?.keeps_owner()
         {
             self.release(desk, db).await?;
@@ -228,6 +232,7 @@ impl Conversation {
         self.row.state = state;
         self.row.status = Status::Open;
         self.row.snoozed_until = None;
+        self.row.transferred_by = None;
         self.row.ticket += 1;
         self.row.entered_at = now();
         self.row.closed_at = None;
@@ -260,6 +265,8 @@ impl Conversation {
         self.row.state = State::Active;
         self.row.assigned_at = Some(now());
         self.row.agent = Some(agent.clone());
+        let is_transfer = self.kind != channel::EMAIL && ![ROUTER, BOT, agent].contains(&author);
+        self.row.transferred_by = is_transfer.then(|| author.to_owned());
         self.add_event(db, author, Event::Assigned, agent).await?;
         self.announce_owner(desk, db, author, from).await
     }
@@ -298,7 +305,7 @@ impl Conversation {
         self.row.priority_s = seconds.clamp(0, HEAD_START_MAX.as_secs().cast_signed());
     }
 
-    async fn announce_owner(
+    pub(super) async fn announce_owner(
         &self,
         desk: &Desk,
         db: &mut Db,

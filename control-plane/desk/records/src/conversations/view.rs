@@ -60,6 +60,8 @@ pub struct ConversationView {
     awaited_case_id: Option<CaseId>,
     /// The start of the customer's first message.
     question: String,
+    /// Who has passed this open chat to its owner. Null once the owner has replied.
+    transferred_by: Option<String>,
 }
 
 impl Conversation {
@@ -138,6 +140,7 @@ impl Conversation {
             close_reason: self.close_reason.filter(|_| self.state == State::Closed),
             awaited_case_id: self.awaited_case(),
             question: self.details.question.clone(),
+            transferred_by: self.transferred_by().map(str::to_owned),
         })
     }
 }

@@ -127,7 +127,10 @@ async fn find(
     let is_personal = matches!(view, View::Mine | View::Snoozed | View::Mentions)
         || filter.agent.is_some()
         || cx.principal.is_outsourced();
-    let position = format!("c.{column}{}", if is_personal { " + 0" } else { "" });
+    let mut position = format!("c.{column}{}", if is_personal { " + 0" } else { "" });
+    if view == View::Mine && order != Order::Newest {
+        position = format!("CASE WHEN c.transferred_by IS NULL THEN {position} ELSE 0 END");
+    }
     let mut values = args![];
     let mut condition = filter.condition(cx, &mut values)?;
     if query.cursor.is_some() {

@@ -83,12 +83,15 @@ export async function logOut() {
   me.set(null);
 }
 
+/** Returns the id of the user whom the mesh knows by this name, as an agent or as a supervisor. */
+export const userOf = (subject: string) => subject.replace(/\.supervisor$/, "");
+
 /** Returns a function that gives the name of a user. */
 export function useUserNames(): (id: string | null) => string {
   const own = useStore(me)?.user?.id;
   const users = useQuery("GET /v1/colleagues", {}, 6 * SLOW).data?.items;
   return (subject) => {
-    const id = subject?.replace(/\.supervisor$/, "");
+    const id = subject && userOf(subject);
     if (id === "bot") return t("Bot");
     return users?.find((user) => user.id === id)?.name ?? (id === own ? t("You") : (id ?? ""));
   };

@@ -64,6 +64,7 @@ function describe({ message, fix, reason }: Problem): string {
     NO_AGENT: t("No agent has had this part of the call, so it has no outcome."),
     NEW_MESSAGE: t("A new message has just arrived. Read it, and then try again."),
     SUPERSEDED: t("The customer has a newer conversation on this channel. Use that one."),
+    CHANGED: t("It has changed since, and stays as it is."),
     OPTED_OUT: t("The customer wants no more SMS."),
     WINDOW_CLOSED: t("The reply window has closed."),
     DATABASE: t("The database does not respond. Calls go on without it."),

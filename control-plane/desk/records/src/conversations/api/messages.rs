@@ -18,7 +18,7 @@ use serde::Deserialize;
 use super::{lock_own, lock_readable};
 use crate::conversations::attachments::{self, Attachment};
 use crate::conversations::change::{Actions, Change, new_message};
-use crate::conversations::channel::{CALL, Channel, VOICEMAIL};
+use crate::conversations::channel::{CALL, CHAT, Channel, EMAIL, VOICEMAIL};
 use crate::conversations::events::{ConversationAnswered, MessageSent};
 use crate::conversations::mail::{self, Recipients};
 use crate::conversations::message::{Content, Kind, Message, Status, TemplateUse, Translation};
@@ -47,8 +47,14 @@ pub(super) fn routes(api: &mut Api) {
     api.route(
         "POST /v1/messages/{id}/retry",
         Conversations,
-        "Send a failed or unknown message again",
+        "Send a failed or unknown message again, an e-mail only to those who have not got it",
         retry,
+    );
+    api.route(
+        "POST /v1/messages/{id}/withdrawal",
+        Conversations,
+        "Withdraw a reply in a web chat, which makes it a note",
+        crate::conversations::withdrawal::withdraw,
     );
     api.route(
         "POST /v1/messages/{id}/translations",
@@ -196,6 +202,9 @@ impl Conversation {
             self.transfer_to_agent(cx, db, &cx.principal.id, agent).await?;
         }
         self.row.answered_at.get_or_insert(now());
+        if cx.principal.is(self.owner()) {
+            self.row.transferred_by = None;
+        }
         self.end_response_of(db, Outcome::Answered, now(), user).await?;
         publish(cx, db, ConversationAnswered { conversation_id: self.id.clone() }).await
     }
@@ -318,18 +327,27 @@ async fn retry(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
     let (conversation, mut message) =
         Message::lock(&cx, &mut db, &id).await?.ok_or_else(|| not_found("message"))?;
     let mut conversation = lock_own(&cx, &mut db, &conversation.id).await?;
+    let is_for_customer = matches!(message.status, Status::Failed | Status::Unknown);
+    let has_failed =
+        is_for_customer || (conversation.kind == EMAIL && message.content.deliveries.has_failure());
     ensure!(
-        matches!(message.status, Status::Failed | Status::Unknown),
+        has_failed && message.kind == Kind::Outbound,
         conflict("NOT_FAILED", "this message has not failed", "wait for its status")
     );
     let channel = find_channel(&cx, &mut db, &conversation).await?;
     conversation.check_sendable(&cx, &mut db, &channel, &message.content).await?;
     conversation.admit_sms(&cx, &mut db, &channel, &message.content).await?;
-    message.status = Status::Queued;
-    message.content.problem = None;
-    conversation.update(&mut db, &message).await?;
-    outbound::add_job(&cx, &mut db, &conversation.id, &id).await?;
-    if !conversation.details.is_unanswered {
+    if conversation.kind == EMAIL {
+        Box::pin(conversation.retry_mail(&cx, &mut db, &mut message)).await?;
+    } else if conversation.kind == CHAT {
+        conversation.retry_chat_reply(&cx, &mut db, &mut message).await?;
+    } else {
+        message.status = Status::Queued;
+        message.content.problem = None;
+        conversation.update(&mut db, &message).await?;
+        outbound::add_job(&cx, &mut db, &conversation.id, &id).await?;
+    }
+    if is_for_customer && !conversation.details.is_unanswered {
         let user = cx.principal.user.as_ref().map(|user| &user.id);
         conversation.end_response_of(&mut db, Outcome::Answered, now(), user).await?;
     }

@@ -66,6 +66,8 @@ pub(super) fn routes(api: &mut Api) {
     );
     let summary = "Apply one change to up to 100 conversations, with a result for each";
     api.route("POST /v1/conversation-changes", Conversations, summary, bulk::change);
+    let summary = "Undo the caller's bulk changes of the last hour, with a result for each";
+    api.route("POST /v1/conversation-changes/undo", Conversations, summary, bulk::undo);
     let summary =
         "Send an e-mail to a third party, in a new conversation that the customer never sees";
     api.route("POST /v1/conversations/{id}/forwards", Conversations, summary, forward::forward);
@@ -245,13 +247,23 @@ async fn commit(
     mut conversation: Conversation,
     change: Change,
 ) -> Result<Done> {
+    let action = apply(cx, &mut db, &mut conversation, change).await?;
+    cx.commit(db, action, &conversation.id).await
+}
+
+/// Returns the action for the audit log.
+async fn apply(
+    cx: &Context,
+    db: &mut Db,
+    conversation: &mut Conversation,
+    change: Change,
+) -> Result<&'static str> {
     conversation.check_change(&change)?;
     let action = match change {
         Change { status: Some(Status::Resolved), .. } => "conversation.close",
         Change { agent: None, queue: None, .. } => "conversation.update",
         _ => "conversation.assign",
     };
-    Box::pin(conversation.apply(cx, &mut db, change)).await?;
-    conversation.save(&mut db).await?;
-    cx.commit(db, action, &conversation.id).await
+    Box::pin(conversation.apply(cx, db, change)).await?;
+    conversation.save(db).await.map(|()| action)
 }

@@ -1,8 +1,8 @@
 // One change for all selected conversations, and its result.
-import { useLayoutEffect, useState } from "preact/hooks";
-import { Button, dialog, Icon, type IconName, useStore } from "ui";
+import { useLayoutEffect } from "preact/hooks";
+import { Button, dialog, Icon, type IconName, Store, useStore } from "ui";
 import { Problem, useAction } from "ui/query";
-import { me, request, type Schemas } from "../../platform/api";
+import { me, onUserChange, request, type Schemas } from "../../platform/api";
 import { FormDialog } from "../../platform/form";
 import { t } from "../../platform/language";
 import { Menu, MenuItem } from "../../platform/menu";
@@ -17,9 +17,13 @@ import { SnoozeChoices } from "./snooze";
 import { conversationAddress, type List } from "./views";
 
 interface Result {
-  changed: number;
-  refused: (Schemas["BulkResult"] & { title: string })[];
+  items: (Schemas["BulkResult"] & { title: string })[];
+  isUndo?: boolean;
 }
+
+/** It outlasts the list, because the mistake may show only in another view. */
+const lastResult = new Store<Result | undefined>(undefined);
+onUserChange(() => lastResult.set(undefined));
 
 async function changeAll(selected: Conversation[], change: Change): Promise<Result> {
   // A conversation that a colleague has taken since it was selected is refused, even to a supervisor.
@@ -28,22 +32,45 @@ async function changeAll(selected: Conversation[], change: Change): Promise<Resu
   const expected_agent = isRouting && others.length === 0 ? owner : undefined;
   const body = { ids: selected.map(({ id }) => id), change: { ...change, expected_agent } };
   const { items } = await request("POST /v1/conversation-changes", {}, body);
-  const refused = selected.flatMap((each) => {
-    const item = items.find(({ id }) => id === each.id);
-    return item?.reason ? { ...item, title: titleOf(each) } : [];
-  });
-  return { changed: items.length - refused.length, refused };
+  const titles = new Map(selected.map((each) => [each.id, titleOf(each)]));
+  return { items: items.map((item) => ({ ...item, title: titles.get(item.id) ?? "" })) };
 }
 
-function Outcome({ result, list, onClose }: { result: Result; list: List; onClose: () => void }) {
-  const { changed, refused } = result;
+async function undoAll(changed: Result["items"]) {
+  const undo_ids = changed.flatMap(({ undo_id }) => undo_id ?? []);
+  const { items } = await request("POST /v1/conversation-changes/undo", {}, { undo_ids });
+  lastResult.set({
+    items: changed.map((each, index) => ({ ...each, ...items[index] })),
+    isUndo: true,
+  });
+}
+
+function Outcome({ result: { items, isUndo }, list }: { result: Result; list: List }) {
+  const changed = items.filter(({ reason }) => !reason);
+  const refused = items.filter(({ reason }) => reason);
+  const action = useAction();
+  const onClose = () => lastResult.set(undefined);
   const causes = new Map(refused.map(({ detail, reason }) => [detail ?? "", reason ?? ""]));
   return (
     <div class="bulk stack tight">
       <div class="row">
-        <b class="grow">{t("Changed: {0} of {1}", changed, changed + refused.length)}</b>
+        <b class="grow">
+          {isUndo
+            ? t("Undone: {0} of {1}", changed.length, items.length)
+            : t("Changed: {0} of {1}", changed.length, items.length)}
+        </b>
+        {!isUndo && changed.length > 0 && (
+          <Button
+            icon="undo"
+            disabled={action.isBusy}
+            onClick={() => action.run(() => undoAll(changed))}
+          >
+            {t("Undo")}
+          </Button>
+        )}
         <Button kind="quiet square" icon="close" label={t("Close")} onClick={onClose} />
       </div>
+      <Failure error={action.error} />
       {[...causes].map(([detail, reason]) => (
         <div key={detail} class="stack tight">
           <Failure error={new Problem(409, detail, "", reason)} />
@@ -92,14 +119,14 @@ function LabelItems(props: { selected: Conversation[]; onChoose: (change: Change
 /** Give it the list as its key. */
 export function BulkBar({ list }: { list: List }) {
   const selected = useStore(selection);
-  const [result, setResult] = useState<Result>();
+  const result = useStore(lastResult);
   const action = useAction();
   const disabled = action.isBusy;
   useLayoutEffect(() => () => selection.set([]), []);
   const apply = (change: Change) =>
     action.run(async () => {
       const applied = selection.value;
-      setResult(await changeAll(applied, change));
+      lastResult.set(await changeAll(applied, change));
       selection.set(selection.value.filter((each) => !applied.includes(each)));
     });
   const transfer = (
@@ -164,9 +191,7 @@ export function BulkBar({ list }: { list: List }) {
           <Failure error={action.error} />
         </fieldset>
       )}
-      <div role="status">
-        {result && <Outcome result={result} list={list} onClose={() => setResult(undefined)} />}
-      </div>
+      <div role="status">{result && <Outcome result={result} list={list} />}</div>
     </>
   );
 }

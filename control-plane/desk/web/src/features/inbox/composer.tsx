@@ -1,5 +1,5 @@
 // Replies and notes. Each has a draft of its own, so a note can never be sent as a reply.
-import { useLayoutEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Button, dialog, Icon, useNow } from "ui";
 import { type Problem, useAction } from "ui/query";
 import { me, type Schemas, useUserNames } from "../../platform/api";
@@ -9,7 +9,14 @@ import { isTooLong, LengthNotice } from "../../platform/length";
 import { Failure } from "../../platform/page";
 import { type Draft, draftOf, editDraft, useDraft } from "../../records/conversations/drafts";
 import { Markdown, RecipientFields } from "../../records/conversations/mail";
-import { isCall, isSms, ownerOf, smsSegments } from "../../records/conversations/names";
+import { findMentions } from "../../records/conversations/mentions";
+import {
+  customerName,
+  isCall,
+  isSms,
+  ownerOf,
+  smsSegments,
+} from "../../records/conversations/names";
 import { type Actions, useActionsSummary } from "../../records/conversations/summary";
 import { NumberLink } from "../../records/tickets/number-link";
 import { canOwn, useTargets } from "../../records/tickets/targets";
@@ -18,13 +25,13 @@ import { type Change, type Changer, isMine, mayHandle, refreshConversation } fro
 import { Editor } from "./editor";
 import { focusEditor, offerEditor } from "./focus";
 import { effectOfSending, isMacro, setMacro, useMacro } from "./macros";
+import { chooseMode, type Mode, useMode } from "./mode";
 import { leaveAfter } from "./next";
 import { InsertDialog, TemplateDialog } from "./replies";
 import { sendNote, sendReply, upload } from "./sending";
 import { AttachButton, MarkdownButtons, SendButtons } from "./toolbar";
 import { isInboxPath } from "./views";
 
-type Mode = "reply" | "note";
 type Transcript = Schemas["Transcript"];
 
 const hasContent = (draft: Draft, mode: Mode) =>
@@ -37,10 +44,11 @@ interface ModesProps {
   status: string | false;
   /** The name of the first tab, if there can be a reply. */
   reply: string | false;
+  recipient: string;
   onChoose: (mode: Mode) => void;
 }
 
-function Modes({ mode, draft, status, reply, onChoose }: ModesProps) {
+function Modes({ mode, draft, status, reply, recipient, onChoose }: ModesProps) {
   const tab = (own: Mode, title: string) => (
     <button
       type="button"
@@ -49,6 +57,7 @@ function Modes({ mode, draft, status, reply, onChoose }: ModesProps) {
       aria-pressed={own === mode}
       onClick={() => onChoose(own)}
     >
+      {own === "note" && <Icon name="lock" kind="small" />}
       {title}
     </button>
   );
@@ -57,6 +66,9 @@ function Modes({ mode, draft, status, reply, onChoose }: ModesProps) {
       {reply && tab("reply", reply)}
       {tab("note", t("Internal note"))}
       <span class="push small muted truncate">{status}</span>
+      <span class={`small truncate audience ${mode === "note" ? "warn toned" : "muted"}`}>
+        {mode === "note" ? t("Only your team") : t("To {0}", recipient)}
+      </span>
     </div>
   );
 }
@@ -101,6 +113,15 @@ function MacroNotice({ actions, onRemove }: { actions: Actions; onRemove: () => 
   );
 }
 
+const MentionNotice = ({ name, onMove }: { name: string; onMove: () => void }) => (
+  <div class="callout warn" role="alert">
+    <p class="grow">{t("This mentions {0}, but would go to the customer.", name)}</p>
+    <Button icon="lock" onClick={onMove}>
+      {t("Make it a note")}
+    </Button>
+  </div>
+);
+
 function SendFailure({ error }: { error?: Problem }) {
   // The notice about the owner explains this one.
   if (error?.reason === "ASSIGNED") return null;
@@ -136,11 +157,11 @@ export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
   );
   const action = useAction(() => {});
   const owner = isMine(conversation) ? null : ownerOf(conversation);
-  // The mode never changes under an agent who is typing: the first key fixes it.
-  const [chosen, setChosen] = useState<Mode>();
-  const prefersNote = !hasContent(draft, "reply") && (hasContent(draft, "note") || owner);
+  const prefersNote = !hasContent(draft, "reply") && (hasContent(draft, "note") || Boolean(owner));
+  const isTaking = Boolean(changer.pending?.agent);
+  const { mode: wantedMode, isChosen } = useMode(id, prefersNote, isTaking);
   const canReply = !isCall(conversation.medium);
-  const mode = canReply ? (chosen ?? (prefersNote ? "note" : "reply")) : "note";
+  const mode = canReply ? wantedMode : "note";
   const [wantsPreview, setPreview] = useState(false);
   const now = useNow();
   const isNote = mode === "note";
@@ -157,13 +178,36 @@ export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
     Boolean(action.isBusy);
   const stored = useMacro(id);
   const macro = !isNote && hasContent(draft, "reply") ? stored : undefined;
+  const mentioned = isNote ? undefined : findMentions(draft.reply, colleagues)[0];
+  const root = useRef<HTMLDivElement>(null);
+  const wasShown = useRef(false);
   useLayoutEffect(() => {
     // On a case's page, the focus would scroll past the case.
-    if (chosen || isInboxPath(location.pathname)) offerEditor();
+    if ((isChosen && wasShown.current) || isInboxPath(location.pathname)) offerEditor();
+    wasShown.current = true;
   }, [mode, showsPreview]);
 
+  /** By the end of a request, the agent may be typing in another field or conversation. */
+  const refocus = () => {
+    if (root.current?.isConnected && !document.activeElement?.matches("input, textarea"))
+      focusEditor();
+  };
+  const choose = (next: Mode) => {
+    chooseMode(id, next);
+    // Keys that are typed on the tab would be shortcuts.
+    if (next === mode) offerEditor();
+  };
+  const moveToNote = () => {
+    const { note, reply, note_attachments, attachments } = draftOf(id);
+    editDraft(id, {
+      note: [note.trim(), reply].filter(Boolean).join("\n"),
+      note_attachments: [...note_attachments, ...attachments],
+      reply: "",
+      attachments: [],
+    });
+    choose("note");
+  };
   const write = (text: string, actions?: Actions) => {
-    setChosen(mode);
     if (!isNote && isMacro(actions)) setMacro(id, actions);
     // The macro's text is gone, even if another tab has sent it.
     else if (!isNote && stored && !(text.trim() && draft.reply.trim())) setMacro(id);
@@ -172,14 +216,16 @@ export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
   };
   const insert = (more: string, actions?: Actions) => {
     write([draftOf(id)[mode].trim(), more].filter(Boolean).join("\n"), actions);
-    setTimeout(focusEditor);
+    setTimeout(refocus);
   };
   const attach = (files: File[]) => {
-    setChosen(mode);
+    chooseMode(id, mode);
     action.run(() => upload(id, half, files));
   };
   const send = async (change?: Change) => {
-    setChosen(mode);
+    chooseMode(id, mode);
+    // The clicked button becomes disabled, and the next keys would be shortcuts.
+    if (isNote) focusEditor();
     const effect = isNote ? {} : effectOfSending(isMail, macro, change);
     const sent = isNote
       ? sendNote(id, colleagues)
@@ -188,25 +234,25 @@ export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
     const isResolving = (effect.actions ?? effect.change)?.status === "resolved";
     if (isResolving) return leaveAfter(done, conversation);
     await done;
-    if (isNote && !owner && !hasContent(draftOf(id), "note")) setChosen("reply");
     setPreview(false);
-    focusEditor();
+    refocus();
   };
   const submit = (change?: Change) => disabled || action.run(() => send(change));
   const wanted = to ? language : (conversation.language ?? language);
   return (
-    <div class={`composer ${mode} ${isMail ? "letter" : ""}`}>
+    <div ref={root} class={`composer ${mode} ${isMail ? "letter" : ""}`}>
       {!canReply && <CallBackNotice number={conversation.address} />}
       <Modes
         mode={mode}
         reply={canReply && (conversation.is_forward ? t("Reply to the third party") : t("Reply"))}
+        recipient={customerName(conversation)}
         draft={draft}
         status={
           saveError
             ? t("Draft kept in this tab only")
             : isSaved && hasContent(draft, mode) && t("Draft saved")
         }
-        onChoose={setChosen}
+        onChoose={choose}
       />
       {!isNote && mail && (
         <RecipientFields
@@ -235,9 +281,13 @@ export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
           names={isNote ? colleagues.map(({ name }) => name) : []}
           language={wanted}
           sendsByEnter={!isMail}
-          onInput={write}
+          onInput={(text, actions) => {
+            // The first key fixes the mode, so a draft that arrives late cannot change it.
+            chooseMode(id, mode);
+            write(text, actions);
+          }}
           onFiles={attach}
-          onSubmit={() => submit()}
+          onSubmit={() => mentioned || submit()}
         />
       )}
       <div class="row wrap files">
@@ -262,6 +312,7 @@ export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
         {!isNote && <Hints transcript={transcript} text={draft.reply} to={to} />}
       </div>
       {macro && <MacroNotice actions={macro} onRemove={() => setMacro(id)} />}
+      {mentioned && <MentionNotice name={nameOf(mentioned)} onMove={moveToNote} />}
       <LengthNotice text={draft[mode]} />
       <SendFailure error={action.error} />
       {!isNote && owner && (
@@ -310,7 +361,7 @@ export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
           </Button>
         )}
         {isNote ? (
-          <Button kind="primary push" disabled={disabled} onClick={() => submit()}>
+          <Button kind="save-note push" icon="lock" disabled={disabled} onClick={() => submit()}>
             {t("Save note")}
           </Button>
         ) : (

@@ -15,6 +15,7 @@ import {
   PRIORITIES,
   stateOfConversation,
 } from "../../records/conversations/names";
+import { useConversationOutcomes } from "../../records/conversations/outcomes";
 import { NumberLink } from "../../records/tickets/number-link";
 import { addToCase, openTransfer } from "./actions";
 import { type Change, type Changer, isMine, mayHandle } from "./changes";
@@ -136,7 +137,7 @@ interface DetailsProps {
 }
 
 export function Details({
-  transcript: { conversation, cases },
+  transcript: { conversation, cases, continuations },
   changer,
   from,
   onFrom,
@@ -146,6 +147,7 @@ export function Details({
   const disposition = changer?.pending?.disposition ?? conversation.disposition;
   const nameOf = useUserNames();
   const settings = useSettings();
+  const outcomes = useConversationOutcomes();
   const apply = changer && ((change: Change) => changer.apply(conversation, change));
   const owner = state === "closed" ? conversation.agent : ownerOf(conversation);
   const transferable = (label: string, text: string) =>
@@ -192,7 +194,7 @@ export function Details({
     ),
     [t("Outcome")]: select(
       t("Outcome"),
-      anyOf(t("No outcome"), settings?.dispositions ?? []),
+      anyOf(t("No outcome"), outcomes),
       disposition ?? "",
       apply && mayHandle(conversation) ? (disposition) => apply({ disposition }) : undefined,
     ),
@@ -206,6 +208,15 @@ export function Details({
     ),
     [t("Continues")]: linked_id && !conversation.is_forward && (
       <a href={url`/conversations/${linked_id}`}>{t("An earlier conversation")}</a>
+    ),
+    [t("Follow-up")]: continuations.length > 0 && (
+      <span class="row wrap">
+        {continuations.map(({ id, number }) => (
+          <a key={id} href={url`/conversations/${id}`}>
+            #{number}
+          </a>
+        ))}
+      </span>
     ),
     [t("Channel")]: [mediumName(conversation), conversation.received > 0 && identity]
       .filter(Boolean)

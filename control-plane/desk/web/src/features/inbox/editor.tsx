@@ -36,16 +36,20 @@ interface EditorProps {
   onSubmit: () => void;
 }
 
-function useSuggestions(props: EditorProps, trigger: ReturnType<typeof findTrigger>): Suggestion[] {
-  const replies = useSavedReplies(trigger?.key === "/" ? props.language : undefined).data?.items;
+/** Returns nothing while they are loading. */
+function useSuggestions(
+  props: EditorProps,
+  trigger: ReturnType<typeof findTrigger>,
+): Suggestion[] | undefined {
+  const { items, error } = useSavedReplies(trigger?.key === "/" ? props.language : undefined);
   const summarize = useActionsSummary();
   if (!trigger) return [];
   const fits = (text: string) =>
     text.toLocaleLowerCase().includes(trigger.words.toLocaleLowerCase());
   if (trigger.key === "@")
     return props.names.filter(fits).map((name) => ({ title: name, text: `@${name} ` }));
-  return (replies ?? [])
-    .filter(({ article }) => fits(article.title) || fits(article.name))
+  return (error ? [] : items)
+    ?.filter(({ article }) => fits(article.title) || fits(article.name))
     .map(({ article }) => {
       const text = fillReply(article, props.conversation);
       const { title, actions } = article;
@@ -61,7 +65,8 @@ export function Editor(props: EditorProps) {
   const [wanted, setWanted] = useState(0);
   const placed = useRef<number>(undefined);
   const trigger = caret === undefined ? undefined : findTrigger(text, caret);
-  const suggestions = useSuggestions(props, trigger).slice(0, SUGGESTIONS_MAX);
+  const found = useSuggestions(props, trigger);
+  const suggestions = found?.slice(0, SUGGESTIONS_MAX) ?? [];
   const active = Math.min(wanted, suggestions.length - 1);
   const close = () => setCaret(undefined);
   useLayoutEffect(() => {
@@ -87,9 +92,10 @@ export function Editor(props: EditorProps) {
     else if (
       key === "Enter" &&
       (event.ctrlKey || event.metaKey || (props.sendsByEnter && !event.shiftKey))
-    )
-      props.onSubmit();
-    else return void (/^(Arrow|Home|End)/.test(key) && close());
+    ) {
+      // Otherwise Enter was meant to choose a saved reply.
+      if (found) props.onSubmit();
+    } else return void (/^(Arrow|Home|End)/.test(key) && close());
     event.preventDefault();
   };
   const takeFiles = (event: Event, data: DataTransfer | null) => {

@@ -10,7 +10,7 @@ import { t } from "../../platform/language";
 import { Menu, MenuItem } from "../../platform/menu";
 import { Loaded } from "../../platform/page";
 import { namesById, useLabels } from "../../records/conversations/labels";
-import { INBOX_INTERVAL, useCurrentRows, useInboxCounts } from "../../records/conversations/live";
+import { INBOX_INTERVAL, useColleaguesChanges, useCurrentRows, useInboxCounts } from "../../records/conversations/live";
 import { CLOSE_REASONS, PRIORITIES } from "../../records/conversations/names";
 import { canOwn, useTargets } from "../../records/tickets/targets";
 import { BulkBar } from "./bulk";
@@ -132,12 +132,16 @@ function MediumTabs({ counts }: { counts?: Schemas["InboxCounts"] }) {
   return <Segmented label={t("Channel")} options={options} value={value} onChange={setValue} />;
 }
 
-const isOwed = (row?: Row) => row && row.conversation.waiting_since !== null;
+/** The new owner of a transferred chat owes the customer a word, though no deadline runs. */
+const isOwed = (row: Row | undefined, view: View) =>
+  row &&
+  (row.conversation.waiting_since !== null ||
+    (view === "mine" && row.conversation.transferred_by !== null));
 
 function Heading({ row, view }: { row: Row; view: View }) {
   // In Unassigned, these are visitors who have left.
   const idle = view === "unassigned" ? t("Not answered") : t("Waiting for the customer");
-  if (!isOwed(row)) return <h3 class="label row">{idle}</h3>;
+  if (!isOwed(row, view)) return <h3 class="label row">{idle}</h3>;
   return (
     <h3 class="label row">
       <span>{view === "mine" ? t("Needs your reply") : t("Needs a reply")}</span>
@@ -175,6 +179,7 @@ interface RowsProps {
 function Rows({ list, current, cursor, above = [] }: RowsProps) {
   const { view, params } = list;
   const query = useLatestQuery("GET /v1/inbox", { ...params, view, cursor }, INBOX_INTERVAL);
+  useColleaguesChanges(view, query.refresh);
   const upToDate = useCurrentRows();
   const [showsMore, setShowsMore] = useState(false);
   const now = useNow();
@@ -182,7 +187,7 @@ function Rows({ list, current, cursor, above = [] }: RowsProps) {
   const rows = (query.data?.items ?? [])
     .map(upToDate)
     .filter(({ conversation }) => !above.some((row) => row.conversation.id === conversation.id));
-  const groups = hasHeadings ? [rows.filter(isOwed), rows.filter((row) => !isOwed(row))] : [rows];
+  const groups = hasHeadings ? [true, false].map((owed) => rows.filter((row) => isOwed(row, view) === owed)) : [rows];
   useListed(
     cursor ?? "",
     groups.flat().map((row) => row.conversation),
@@ -194,7 +199,7 @@ function Rows({ list, current, cursor, above = [] }: RowsProps) {
           {!cursor && rows.length === 0 && <NoRows {...list} />}
           {groups.map((group, index) => (
             <Fragment key={`group ${index}`}>
-              {hasHeadings && group[0] && isOwed(group[0]) !== isOwed(above.at(-1)) && (
+              {hasHeadings && group[0] && isOwed(group[0], view) !== isOwed(above.at(-1), view) && (
                 <Heading row={group[0]} view={view} />
               )}
               <ul>

@@ -31,13 +31,17 @@ function findNext(id: string) {
   return others.find((other) => other.waiting_since !== null) ?? others[0];
 }
 
-/** Leaves the conversation once `resolving` has succeeded, unless the user has done so already. */
+/** Leaves the conversation once `resolving` has succeeded, unless the user has done so already, or types. */
 export async function leaveAfter(resolving: Promise<unknown>, conversation: Conversation) {
   // Its row is gone afterwards.
   const next = findNext(conversation.id);
   const { pathname } = address.value;
-  await resolving;
-  if (address.value.pathname !== pathname || !isInboxPath(pathname)) return;
+  // The rest of the text would go into the next customer's reply.
+  let hasTyped = false;
+  const handleInput = () => (hasTyped = true);
+  addEventListener("input", handleInput);
+  await resolving.finally(() => removeEventListener("input", handleInput));
+  if (hasTyped || address.value.pathname !== pathname || !isInboxPath(pathname)) return;
   const list = listAt(address.value);
   navigate(next ? conversationAddress(next.id, list) : listAddress(list));
   resolved.set(conversation);

@@ -1,8 +1,8 @@
 // Saved replies, articles and templates.
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { Button, closeDialog, Dialog, Input, Select } from "ui";
-import { ONCE } from "ui/query";
-import { me, request, type Schemas, useQuery } from "../../platform/api";
+import { asProblem, type Problem } from "ui/query";
+import { me, request, type Schemas } from "../../platform/api";
 import { Field, FormDialog } from "../../platform/form";
 import { t } from "../../platform/language";
 import { Failure } from "../../platform/page";
@@ -10,9 +10,33 @@ import type { Conversation } from "../../records/conversations/names";
 import { type Actions, useActionsSummary } from "../../records/conversations/summary";
 import { useArticleSearch } from "../knowledge/search";
 
-/** Without a language, it asks nothing. */
-export const useSavedReplies = (language?: string) =>
-  useQuery("GET /v1/articles", language ? { purpose: "reply", language } : null, ONCE);
+type Entries = Schemas["ArticleEntry"][];
+
+async function readReplies(
+  language: string,
+  signal: AbortSignal,
+  cursor?: string,
+): Promise<Entries> {
+  const { items, next } = await request("GET /v1/articles", { purpose: "reply", language, cursor });
+  return next && !signal.aborted
+    ? [...items, ...(await readReplies(language, signal, next))]
+    : items;
+}
+
+/** Reads all of them. Without a language, it asks nothing. */
+export function useSavedReplies(language?: string) {
+  const [replies, setReplies] = useState<{ items?: Entries; error?: Problem }>({});
+  useEffect(() => {
+    if (!language) return;
+    const leaving = new AbortController();
+    readReplies(language, leaving.signal).then(
+      (items) => leaving.signal.aborted || setReplies({ items }),
+      (cause) => setReplies({ error: asProblem(cause) }),
+    );
+    return () => leaving.abort();
+  }, [language]);
+  return replies;
+}
 
 /** Fills in the names of the customer and the agent. */
 export function fillReply({ text }: Schemas["Article"], conversation: Conversation) {
@@ -36,9 +60,7 @@ export function InsertDialog({
   const summarize = useActionsSummary();
   const saved = useSavedReplies(wanted);
   const found = useArticleSearch(query, wanted);
-  const articles = (query.trim() ? found.data?.items : saved.data?.items)?.map(
-    ({ article }) => article,
-  );
+  const articles = (query.trim() ? found.data?.items : saved.items)?.map(({ article }) => article);
   const insert = (article: Schemas["Article"]) => {
     onInsert(fillReply(article, conversation), article.actions);
     closeDialog();

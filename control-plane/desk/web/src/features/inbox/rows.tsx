@@ -1,11 +1,14 @@
 // The rows of the list.
-import { type Children, Icon, type IconName, url, useNow, useStore } from "ui";
+import { Button, type Children, Icon, type IconName, url, useNow, useStore } from "ui";
 import { ONCE, SLOW } from "ui/query";
-import { me, type Schemas, useLatestQuery, useQuery, useUserNames } from "../../platform/api";
+import type { Item } from "voxmesh";
+import { me, type Schemas, useLatestQuery, useQuery } from "../../platform/api";
 import { callerName, duration, languageName, span } from "../../platform/format";
 import { t } from "../../platform/language";
 import { Count } from "../../platform/navigation";
+import { useChanges } from "../../platform/stream";
 import { deadlineOf as deadlineOfCase, stateOfCase } from "../../records/cases/forms";
+import { useAuthorNames } from "../../records/conversations/authors";
 import { useHasDraft } from "../../records/conversations/drafts";
 import { useLabels } from "../../records/conversations/labels";
 import {
@@ -18,16 +21,25 @@ import {
   stateOfConversation,
   titleOf,
 } from "../../records/conversations/names";
+import { pickUp } from "../../records/tickets/dialling";
 import {
   contactOf,
   customerOf,
   isCall,
   isTestCall,
+  startOf,
   type Waiting,
 } from "../../records/tickets/items";
 import { stateOf } from "../../records/tickets/names";
-import { startOf, useAgent, usePhoneState } from "../../records/tickets/phone";
+import {
+  command,
+  liveCallOf,
+  takesCalls,
+  useAgent,
+  usePhoneState,
+} from "../../records/tickets/phone";
 import { useTargets } from "../../records/tickets/targets";
+import { useParty } from "../workspace/party";
 import { isSelected, selection, toggleSelected } from "./selection";
 
 /** A deadline is a warning once this share of the time for a reply is left. */
@@ -145,12 +157,15 @@ interface ConversationRowProps {
 
 export function ConversationRow({ row, href, isCurrent, now }: ConversationRowProps) {
   const { conversation, unread } = row;
-  const { id, state, status, subject, preview, question, waiting_since } = conversation;
-  const nameOf = useUserNames();
+  const { id, state, status, subject, preview, waiting_since } = conversation;
+  const nameOf = useAuthorNames();
   const hasDraft = useHasDraft(id) ?? row.has_draft;
   const agent = state === "closed" ? conversation.agent : ownerOf(conversation);
+  const isOwn = agent === me.value?.user?.id;
+  const transferredBy = isOwn && conversation.transferred_by;
   const deadline = status === "snoozed" ? undefined : deadlineOf(conversation, now);
   const word =
+    (transferredBy && t("Transferred by {0}", nameOf(transferredBy))) ||
     (state === "closed" && !conversation.close_reason && conversation.disposition) ||
     (status === "pending" ? t("Pending") : stateOfConversation(conversation).word);
   return (
@@ -166,20 +181,18 @@ export function ConversationRow({ row, href, isCurrent, now }: ConversationRowPr
     >
       <div class="row">
         <p class="truncate" dir="auto">
-          {subject ||
-            ((waiting_since || unread) && conversation.is_unanswered
-              ? preview
-              : question || preview)}
+          {subject || preview}
         </p>
         {row.is_mentioned && !unread && <span class="count new">@</span>}
         <Count unread={unread} />
       </div>
       <Facts
-        {...(deadline ?? { word })}
+        {...(deadline ?? { word, tone: transferredBy ? "busy" : undefined })}
         facts={[
+          Boolean(deadline && transferredBy) && word,
           conversation.is_forward && t("Third party"),
           hasDraft && t("Draft"),
-          agent !== me.value?.user?.id && nameOf(agent),
+          !isOwn && nameOf(agent),
           conversation.queue,
         ]}
       />
@@ -222,15 +235,29 @@ export function Cases() {
 }
 
 function useCallerNames(tickets: Waiting[]) {
-  const ids = tickets
-    .flatMap((ticket) => contactOf(ticket) ?? [])
-    .sort()
-    .join();
-  const names = useLatestQuery("GET /v1/contact-names", ids ? { ids } : null, ONCE).data?.items;
+  const ids = tickets.flatMap((ticket) => contactOf(ticket) ?? []).sort();
+  const query = useLatestQuery("GET /v1/contact-names", ids[0] ? { ids: `${ids}` } : null, ONCE);
+  useChanges(ids, ({ kind }) => kind === "profile" && query.refresh());
+  const names = query.data?.items;
   return (ticket: Waiting) =>
     isTestCall(ticket)
       ? t("Test call")
       : names?.find(({ id }) => id === contactOf(ticket))?.name || callerName(customerOf(ticket));
+}
+
+function OwnCall({ item, now, isCurrent }: { item: Item; now: number; isCurrent: boolean }) {
+  return (
+    <Row
+      icon="phone"
+      medium={t("Call")}
+      name={useParty(item)}
+      href="/"
+      time={duration(now - startOf(item))}
+      isCurrent={isCurrent}
+    >
+      <Facts {...stateOf(item)} facts={[item.queue]} />
+    </Row>
+  );
 }
 
 /** The agent's own calls, and the callers who wait for this agent. They come from the router. */
@@ -240,34 +267,31 @@ export function Calls({ isCurrent }: { isCurrent: boolean }) {
   const waiting = usePhoneState().waiting.filter(
     (queued) => isCall(queued) && !own.some(({ ticket }) => ticket === queued.ticket),
   );
-  const nameOf = useCallerNames([...own, ...waiting]);
+  const nameOf = useCallerNames(waiting.slice(0, WAITING_ROWS_MAX));
+  const isFree = agent && takesCalls() && own.length === 0 && !liveCallOf(agent);
   const { queues } = useTargets();
   const local = useNow();
   const now = agent?.now() ?? local;
   const isLate = ({ queue, entered_at }: Waiting) =>
     now - entered_at > 1000 * (queues.find(({ name }) => name === queue)?.target_s ?? Infinity);
-  const common = (ticket: Waiting) =>
-    ({ icon: "phone", medium: t("Call"), name: nameOf(ticket) }) as const;
   return (
     <>
       {own.length > 0 && <h3 class="label row">{t("Your call")}</h3>}
       <ul>
         {own.map((item) => (
-          <Row
-            key={item.ticket}
-            {...common(item)}
-            href="/"
-            time={duration(now - startOf(item))}
-            isCurrent={isCurrent}
-          >
-            <Facts {...stateOf(item)} facts={[item.queue]} />
-          </Row>
+          <OwnCall key={item.ticket} item={item} now={now} isCurrent={isCurrent} />
         ))}
       </ul>
       {waiting.length > 0 && <h3 class="label row">{t("Waiting in your queues")}</h3>}
       <ul>
         {waiting.slice(0, WAITING_ROWS_MAX).map((ticket) => (
-          <Row key={ticket.ticket} {...common(ticket)} time={duration(now - ticket.entered_at)}>
+          <Row
+            key={ticket.ticket}
+            icon="phone"
+            medium={t("Call")}
+            name={nameOf(ticket)}
+            time={duration(now - ticket.entered_at)}
+          >
             <Facts
               {...(isLate(ticket) ? { tone: "danger", word: t("Over target") } : {})}
               facts={[
@@ -276,6 +300,15 @@ export function Calls({ isCurrent }: { isCurrent: boolean }) {
                 languageName(ticket.language),
               ]}
             />
+            {isFree && (
+              <Button
+                kind="pick-up"
+                icon="phone"
+                onClick={() => command(pickUp(agent, ticket.ticket))}
+              >
+                {t("Pick up")}
+              </Button>
+            )}
           </Row>
         ))}
       </ul>

@@ -9,6 +9,7 @@ import { selection } from "./selection";
 
 /** After a character that is no shortcut, the user is taken to be typing outside a field for so long. */
 const TYPING_MS = 1000;
+const PAUSE_MS = 500;
 const ROW = ".inbox a.item[href^='/conversations']";
 
 let typedAt = Number.NEGATIVE_INFINITY;
@@ -49,10 +50,18 @@ function write(mode: string) {
   if (findAll(`.modes [name=${mode}]`)[0]) focusEditor();
 }
 
+/** In a note, the key may begin a word that is typed outside the field, so it counts only before a pause. */
+function reply() {
+  if (!document.querySelector(".composer.note")) return write("reply");
+  const at = performance.now();
+  typedAt = at;
+  setTimeout(() => typedAt === at && isUsingShortcuts.value && write("reply"), PAUSE_MS);
+}
+
 const SHORTCUTS: Record<string, [string, () => void]> = {
   j: [t("Next conversation"), () => move(1)],
   k: [t("Previous conversation"), () => move(-1)],
-  r: [t("Reply"), () => write("reply")],
+  r: [t("Reply"), reply],
   n: [t("Internal note"), () => write("note")],
   a: [t("Take"), () => press(".take")],
   s: [t("Snooze"), () => press(".snooze > button")],

@@ -1,17 +1,19 @@
 // The phone's parts of every page: offers and notices at the top, and during a call its bar at the bottom.
-import { Button, dialog, Icon, useNow, useStore } from "ui";
+import { Icon, useNow, useStore } from "ui";
 import type { Agent, CallControls, Item } from "voxmesh";
 import { can, me } from "../../platform/api";
 import { Boundary } from "../../platform/boundary";
 import { duration } from "../../platform/format";
 import { t } from "../../platform/language";
-import { customerOf, isCall, isWrappingUp } from "../../records/tickets/items";
+import { TransferBanner } from "../../records/conversations/transfer";
+import { customerOf, isCall, isWrappingUp, startOf } from "../../records/tickets/items";
 import { stateOf } from "../../records/tickets/names";
-import { command, liveCallOf, startOf, useAgent, usePhoneState } from "../../records/tickets/phone";
+import { liveCallOf, useAgent, usePhoneState } from "../../records/tickets/phone";
+import { useMonitoring, useSupervisor } from "../../records/tickets/supervision";
 import { Connection } from "./connection";
-import { Controls, controlsCall } from "./controls";
-import { DevicesDialog } from "./devices";
+import { Controls, DevicesButton, PauseButton } from "./controls";
 import { CallLevel } from "./level";
+import { MonitoringBar, Supervisors } from "./monitoring";
 import { Notices } from "./notices";
 import { isRinging, Offers } from "./offers";
 import { useParty } from "./party";
@@ -57,7 +59,7 @@ function DirectParty({ agent, call }: { agent: Agent; call?: CallControls }) {
           <p class="small muted">{call.isHeld ? t("On hold") : t("On call")}</p>
         )}
       </div>
-      {answered && answered.ticket === call?.id && (
+      {answered && answered.id === call?.id && (
         <time class="push">{duration(agent.now() - answered.at)}</time>
       )}
     </>
@@ -66,6 +68,7 @@ function DirectParty({ agent, call }: { agent: Agent; call?: CallControls }) {
 
 const Bar = ({ agent, item, call }: { agent: Agent; item?: Item; call?: CallControls }) => (
   <section class="softphone" aria-label={t("Phone")} data-state={item?.state ?? call?.state}>
+    <Boundary>{item && <Supervisors item={item} />}</Boundary>
     <div class="party row">
       {item ? (
         <Boundary key={item.ticket}>
@@ -80,46 +83,53 @@ const Bar = ({ agent, item, call }: { agent: Agent; item?: Item; call?: CallCont
     </div>
     <div class="row">
       <Connection agent={agent} item={item} />
-      {item && controlsCall(item) && (
-        <Button
-          kind={`large ${item.recording_paused ? "pressed" : ""}`}
-          icon="record"
-          onClick={() => command(agent.record(item.ticket, item.recording_paused))}
-        >
-          {item.recording_paused ? t("Resume recording") : t("Pause recording")}
-        </Button>
-      )}
-      <Button
-        kind="large square"
-        icon="sliders"
-        label={t("Audio and notifications")}
-        onClick={() => dialog.set(<DevicesDialog takesCalls={Boolean(agent.phone)} />)}
-      />
+      {item && <PauseButton agent={agent} item={item} />}
+      <DevicesButton takesCalls={Boolean(agent.phone)} />
     </div>
   </section>
 );
 
+/** During a direct call, the buttons are that call's even if the router offers another. */
+function itemOf(agent?: Agent) {
+  const call = liveCallOf(agent);
+  return agent?.state?.items.find(
+    (item) => isCall(item) && !isWrappingUp(item) && (!call || call.ticket === item.ticket),
+  );
+}
+
+function SupervisorBar({ socket }: { socket: Agent }) {
+  const monitoring = useMonitoring();
+  const item = itemOf(socket);
+  const call = liveCallOf(socket);
+  if (monitoring) return <MonitoringBar socket={socket} monitoring={monitoring} />;
+  return item || call ? <Bar agent={socket} item={item} call={call} /> : null;
+}
+
 /** It is there for as long as there is a phone, with or without a session. */
 export function Softphone() {
   const agent = useAgent();
+  const supervisor = useSupervisor();
   useStore(me);
-  if (!agent && !can("phone")) return null;
+  if (!agent && !supervisor && !can("conversations")) return null;
   const call = liveCallOf(agent);
-  // During a direct call, the buttons are that call's even if the router offers another.
-  const item = agent?.state?.items.find(
-    (item) => isCall(item) && !isWrappingUp(item) && (!call || call.ticket === item.ticket),
-  );
+  const item = itemOf(agent);
+  const takenOver = agent?.state?.items.find((one) => isWrappingUp(one) && one.monitors.length);
   return (
     <>
       <div class="banners">
         {agent && <Offers agent={agent} item={item} />}
+        <Boundary>{can("conversations") && <TransferBanner />}</Boundary>
         <Boundary>
           <Notices agent={agent} item={item} />
+          {takenOver && <Supervisors item={takenOver} />}
         </Boundary>
       </div>
-      {agent && (item || call) && !isRinging(item, call) && (
-        <Bar agent={agent} item={item} call={call} />
-      )}
+      <div class="phone-bars">
+        {supervisor && <SupervisorBar socket={supervisor} />}
+        {agent && (item || call) && !isRinging(item, call) && (
+          <Bar agent={agent} item={item} call={call} />
+        )}
+      </div>
     </>
   );
 }

@@ -1,10 +1,10 @@
 // The form of what a macro or a rule does to a conversation.
 import { anyOf, Select } from "ui";
-import { useSettings } from "../../platform/api";
 import { t } from "../../platform/language";
 import { canOwn, useTargets } from "../tickets/targets";
 import { namesById, useLabels } from "./labels";
 import { PRIORITIES } from "./names";
+import { useConversationOutcomes } from "./outcomes";
 import { type Actions, STATUS_ACTIONS } from "./summary";
 
 export { useActionsSummary } from "./summary";
@@ -60,7 +60,7 @@ function LabelsField(props: { title: string; ids: string[]; onChange: (ids: stri
 export function ActionsFields({ value, onChange }: Props) {
   const actions = { ...NO_ACTIONS, ...value };
   const { queues, colleagues } = useTargets();
-  const dispositions = useSettings()?.dispositions ?? [];
+  const dispositions = useConversationOutcomes();
   const set = (part: Partial<Actions>) => onChange({ ...actions, ...part });
   const none = t("No change");
   const select = (

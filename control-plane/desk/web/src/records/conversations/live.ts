@@ -62,6 +62,13 @@ const refreshTeam = () =>
     }),
   );
 
+/** Only a conversation's owner gets a signal for its messages, so these views follow all changes. */
+export function useColleaguesChanges(view: string, refresh: () => void) {
+  const pacer = useMemo(() => new Pacer(5, 3000), []);
+  const kinds = view === "all" || view === "mentions" ? ["conversation"] : [];
+  useChanges([], () => pacer.run(refresh), kinds);
+}
+
 export function useInboxCounts() {
   useStore(me);
   useStore(viewed);

@@ -1,14 +1,16 @@
 // One message or note.
 import { useEffect, useState } from "preact/hooks";
-import { Button, Icon, type State, Status, url } from "ui";
+import { Button, Icon, url } from "ui";
 import { useAction } from "ui/query";
 import { can, me, refreshRecord, request, type Schemas, useUserNames } from "../../platform/api";
+import { openConfirmation } from "../../platform/form";
 import { initials, languageName, moment, nearMoment } from "../../platform/format";
 import { language, locale, t } from "../../platform/language";
 import { Linked } from "../../platform/linked";
 import { Failure } from "../../platform/page";
 import { useAuthorNames } from "./authors";
 import { Contexts } from "./context";
+import { Deliveries, hasMailProblem, MessageStatus, maySendAgain } from "./deliveries";
 import { MailMessage } from "./mail";
 import { splitAtMentions } from "./mentions";
 import { type Conversation, customerName } from "./names";
@@ -17,19 +19,6 @@ import { withoutQuotations } from "./quotations";
 type Message = Schemas["MessageView"];
 
 const PREVIEW_LENGTH = 200;
-
-function deliveryOf(status: Schemas["MessageStatus"]): State {
-  const states: Record<Schemas["MessageStatus"], State> = {
-    queued: { tone: "busy", word: t("Sending") },
-    sending: { tone: "busy", word: t("Sending") },
-    sent: { tone: "idle", word: t("Sent") },
-    delivered: { tone: "ok", word: t("Delivered") },
-    read: { tone: "ok", word: t("Read") },
-    unknown: { tone: "warn", word: t("Perhaps not sent") },
-    failed: { tone: "danger", word: t("Not delivered") },
-  };
-  return states[status];
-}
 
 function File({ file, href }: { file: Schemas["FileView"]; href: string }) {
   const size = Math.ceil(file.size / 1000).toLocaleString(locale, {
@@ -113,9 +102,16 @@ function useAuthor({ kind, author, mail }: Message, conversation: Conversation) 
 
 /** What has happened to the text since it was written. */
 function Revisions({ message }: { message: Message }) {
-  const { is_deleted, edit, guessed_charset } = message;
+  const { is_deleted, edit, guessed_charset, withdrawal } = message;
+  const nameOf = useUserNames();
   return (
     <>
+      {withdrawal && (
+        <p class="small secondary" title={moment(withdrawal.at)}>
+          {t("{0} withdrew this reply.", nameOf(withdrawal.by))}{" "}
+          {withdrawal.was_read && t("The visitor had read it.")}
+        </p>
+      )}
       {is_deleted && <i class="secondary">{t("This message was deleted.")}</i>}
       {edit?.first_text && (
         <div class="small muted">
@@ -131,6 +127,29 @@ function Revisions({ message }: { message: Message }) {
         </span>
       )}
     </>
+  );
+}
+
+function WithdrawButton({ message, conversation }: Pick<TurnProps, "message" | "conversation">) {
+  const { id, kind, author, is_automatic } = message;
+  const mayWithdraw = can("conversations") && (author === me.value?.user?.id || can("supervise"));
+  if (conversation.medium !== "chat" || kind !== "outbound" || is_automatic || !mayWithdraw)
+    return null;
+  const withdraw = async () => {
+    await request("POST /v1/messages/{id}/withdrawal", { id });
+    refreshRecord({ kind: "conversation", id: conversation.id });
+  };
+  const label = t("Withdraw this reply");
+  const text = t(
+    "It disappears from the visitor's chat, and stays here as a note. The visitor may already have read it, or received it by e-mail.",
+  );
+  return (
+    <Button
+      kind="quiet square withdraw"
+      icon="undo"
+      label={label}
+      onClick={() => openConfirmation(label, text, withdraw)}
+    />
   );
 }
 
@@ -150,7 +169,7 @@ export function Turn(props: TurnProps) {
   const { message, conversation, from, isRecent, startsFolded, onForward } = props;
   const { id, kind, status, problem, original } = message;
   const { name, avatar } = useAuthor(message, conversation);
-  const [isFolded, setFolded] = useState(startsFolded && !problem && status !== "unknown");
+  const [isFolded, setFolded] = useState(startsFolded && !problem && !hasMailProblem(message) && status !== "unknown");
   const action = useAction();
   const [showsHtml, setShowsHtml] = useState(false);
   const isCustomer = kind === "inbound";
@@ -196,7 +215,7 @@ export function Turn(props: TurnProps) {
           {kind === "note" && (
             <span class="row small warn toned">
               <Icon name="lock" kind="small" />
-              {t("Internal note")}
+              {message.withdrawal ? t("Withdrawn reply") : t("Internal note")}
             </span>
           )}
           {isCustomer && message.is_automatic && <span class="tag">{t("Automatic")}</span>}
@@ -205,8 +224,9 @@ export function Turn(props: TurnProps) {
               {t("Edited")}
             </span>
           )}
-          <span class="push small muted">{status && <Status {...deliveryOf(status)} />}</span>
+          <span class="push small muted"><MessageStatus message={message} /></span>
           {time}
+          <WithdrawButton message={message} conversation={conversation} />
           {onForward && kind !== "note" && !message.is_deleted && (
             <Button
               kind="quiet square forward"
@@ -241,7 +261,8 @@ export function Turn(props: TurnProps) {
             </p>
           </div>
         )}
-        {problem && (
+        {hasMailProblem(message) && <Deliveries message={message} />}
+        {problem && !hasMailProblem(message) && (
           <div class="small problem">
             {isCustomer && <b>{t("This message cannot be shown completely.")} </b>}
             {problem}
@@ -266,7 +287,7 @@ export function Turn(props: TurnProps) {
               {t("Translate")}
             </Button>
           )}
-          {(status === "failed" || status === "unknown") && can("conversations") && (
+          {maySendAgain(message) && can("conversations") && (
             <Button
               icon="undo"
               onClick={() => action.run(() => request("POST /v1/messages/{id}/retry", { id }))}

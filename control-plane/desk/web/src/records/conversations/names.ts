@@ -17,10 +17,13 @@ export function iconOf(medium = ""): IconName {
   return isSms(medium) ? "sms" : "chat";
 }
 
+/** Its five digits follow from the contact, so a visitor has them in every chat. */
+export const visitorName = (contactId: string) =>
+  t("Visitor {0}", `${10_000 + (Number.parseInt(contactId.slice(-8), 16) % 90_000 || 0)}`);
+
 /** A forward belongs to the customer's contact, but is with somebody else. */
-export const customerName = ({ name, number, is_forward, address }: Conversation) =>
-  (is_forward ? address || t("Third party") : name) ||
-  (number ? t("Visitor {0}", number) : t("Visitor"));
+export const customerName = ({ name, contact_id, is_forward, address }: Conversation) =>
+  (is_forward ? address || t("Third party") : name) || visitorName(contact_id);
 
 export const titleOf = (conversation: Conversation) =>
   `#${conversation.number ?? ""} ${conversation.subject || customerName(conversation)}`;
