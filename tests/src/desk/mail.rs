@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
+use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
 use chaos::lab::desk::Desk;
@@ -50,6 +51,15 @@ impl MailServer {
         format!("{keys}\n{}", preset.replace("//mail.example.com", "//127.0.0.1"))
     }
 
+    /// Replaces the recipients that desk cannot send to, each a line such as `a@example.org 550 Unknown`.
+    pub fn refuse(&self, lines: &str) -> Result<()> {
+        let next = self.dir.path().join("etc/refused.next");
+        std::fs::write(&next, lines)?;
+        // Postfix waits while a table is new.
+        std::fs::File::open(&next)?.set_modified(SystemTime::UNIX_EPOCH)?;
+        Ok(std::fs::rename(&next, next.with_extension(""))?)
+    }
+
     /// `user` is `support`, or `all` for the customers.
     pub fn maildir(&self, user: &str) -> PathBuf {
         self.dir.path().join("mail").join(user)
@@ -88,7 +98,7 @@ impl MailServer {
         files
     }
 
-    fn read_delivered(&self, part: &str) -> Vec<String> {
+    pub fn read_delivered(&self, part: &str) -> Vec<String> {
         let texts =
             self.files("all").into_iter().filter_map(|file| std::fs::read_to_string(file).ok());
         texts.filter(|text| text.contains(part)).collect()

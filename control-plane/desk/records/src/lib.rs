@@ -11,6 +11,7 @@ pub mod hours;
 pub mod ids;
 pub mod inbox;
 pub mod numbers;
+pub mod outbox;
 pub mod personal_data;
 pub mod recordings;
 pub mod search;
@@ -31,6 +32,7 @@ pub fn register(app: &mut App) {
     conversations::register(app);
     cases::register(app);
     inbox::register(app);
+    outbox::register(app);
     search::register(app);
     app.add(ForeignRecords(|cx, ids| Box::pin(confinement::find_foreign(cx, ids))));
     app.routes(numbers::routes);

@@ -6,9 +6,9 @@ use desk_operations::backup;
 use desk_platform::store::args;
 use desk_platform::{SECOND, now};
 use desk_records::contacts::upgrade;
-use desk_records::conversations::channel::{Channel, Receipt, Target};
-use desk_records::conversations::message::Status;
-use desk_records::conversations::{inbound, outbound};
+use desk_records::conversations::channel::{Channel, Target};
+use desk_records::conversations::inbound;
+use desk_records::outbox::{Bounce, apply_bounce};
 use desk_records::search::index_queued;
 use serde_json::{Value, json};
 
@@ -342,7 +342,7 @@ async fn search_finds_who_wrote_or_was_copied(site: Site) {
     add_mailbox(&site, "").await;
     let copied = site.contact(json!({ "emails": ["books@example.net"] })).await;
     receive(&site, "From: other@example.net\nTo: support@example.com", "Unrelated").await;
-    let head = "To: support@example.com, ben@example.net\nCc: books@example.net\nMessage-ID: <1@a>";
+    let head = "To: Helpdesk <support@example.com>, ben@example.net\nCc: Ledgerkeeper <books@example.net>\nMessage-ID: <1@a>";
     let id = receive(&site, head, "My invoice").await;
     let head = format!("From: Quimby <books@example.net>\nTo: {CUSTOMER}\nReferences: <1@a>");
     assert_eq!(receive(&site, &head, "Approved").await, id);
@@ -359,7 +359,7 @@ async fn search_finds_who_wrote_or_was_copied(site: Site) {
         let found = client.send(request, json!({ "query": query })).await.ok();
         found["items"].as_array().unwrap().len()
     };
-    for query in ["Quimby", "books@example.net", "ben@example.net", CUSTOMER] {
+    for query in ["Quimby", "Ledgerkeeper", "books@example.net", "ben@example.net", CUSTOMER] {
         assert_eq!(count(&site.api, query).await, 1, "{query}");
         assert_eq!(count(&outsourced, query).await, 0, "{query}");
     }
@@ -368,7 +368,13 @@ async fn search_finds_who_wrote_or_was_copied(site: Site) {
 
     site.api.ask(&format!("POST /v1/contacts/{copied}/erasure")).await.id();
     site.run_jobs(now()).await;
-    for (query, expected) in [("Quimby", 0), ("books@example.net", 0), ("ben@example.net", 1)] {
+    for (query, expected) in [
+        ("Quimby", 0),
+        ("Ledgerkeeper", 0),
+        ("Helpdesk", 0),
+        ("books@example.net", 0),
+        ("ben@example.net", 1),
+    ] {
         assert_eq!(count(&site.api, query).await, expected, "{query}");
     }
 }
@@ -388,6 +394,13 @@ async fn a_private_answer_goes_to_the_owner_of_its_thread(site: Site) {
     let own = answer("ben@example.net", "1@a").await;
     assert!(own["id"] != id && own["linked_id"] == id && own["agent"] == anna, "{own}");
     assert_eq!(answer("stranger@example.net", "1@a").await["linked_id"], Value::Null);
+    let path = format!("/v1/conversations/{id}");
+    let link = json!({ "id": own["id"], "number": own["number"] });
+    assert_eq!(site.api.get(&path).await["continuations"], json!([link]));
+    let (olga, outsourced) =
+        site.user("olga", json!({ "roles": ["agent"], "is_outsourced": true })).await;
+    site.api.send(&format!("PATCH {path}"), json!({ "agent": olga })).await.ok();
+    assert_eq!(outsourced.get(&path).await["continuations"], json!([]));
 
     create_minor(&site, "child@example.org").await;
     let head = "From: child@example.org\nCc: ben@example.net\nMessage-ID: <2@a>";
@@ -432,7 +445,8 @@ async fn a_minors_answer_to_a_chat_is_a_minors(site: Site) {
     assert_eq!(contact["is_minor"], true);
 
     site.sql("UPDATE message SET status = 'delivered' WHERE kind = 'outbound'").await;
-    let bounce = Receipt { target: Target::Own(sent), status: Status::Failed, problem: None };
-    assert!(outbound::apply_bounce(&site.desk, "mail", &bounce).await.unwrap());
+    let bounce =
+        Bounce { target: Target::Own(sent), problem: Some("gone".into()), failures: Vec::new() };
+    assert!(apply_bounce(&site.desk, "mail", &bounce).await.unwrap());
     assert_eq!(site.messages(&id, "outbound").await[0]["status"], "failed");
 }

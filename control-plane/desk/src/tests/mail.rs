@@ -1,8 +1,9 @@
 //! Mail as clients write it. Dovecot and Postfix have an end-to-end test.
 
 use desk_channels::email::parse::{Mail, Policy, read};
-use desk_records::conversations::channel::{Incoming, Receipt};
+use desk_records::conversations::channel::Incoming;
 use desk_records::conversations::message::Content;
+use desk_records::outbox::Bounce;
 use serde_json::Value;
 
 use super::identity;
@@ -20,13 +21,33 @@ pub(super) async fn parse(head: &str, body: &[u8]) -> Incoming {
     parse_raw(raw).await.0
 }
 
-pub(super) async fn parse_raw(raw: Vec<u8>) -> (Incoming, Option<Receipt>) {
+pub(super) async fn parse_raw(raw: Vec<u8>) -> (Incoming, Option<Bounce>) {
     let policy = Policy {
         own: "support@example.com".into(),
         forms: vec!["noreply@example.com".into()],
         authserv_id: Some("mx.example.com".into()),
     };
     read(Mail { raw, is_cut: false, policy }).await
+}
+
+/// Python's codecs have written the Korean and the HZ bytes.
+#[tokio::test]
+async fn seven_bit_character_sets_are_read() {
+    for (name, bytes, text) in [
+        ("ISO-2022-KR", "\x1b$)C\x0e>H3g\x0f 48213 \x0eAV9.\x0f", "안녕 48213 주문"),
+        ("us-ascii", "\x1b$)C\x0e>H3g\x0f", "안녕"),
+        ("iso-2022-kr", "안녕", "안녕"),
+        ("iso-2022-cn", "\x1b$)A\x0eDc:C\x0f 7", "你好 7"),
+        ("hz-gb-2312", "~{Dc:C~} ~~7", "你好 ~7"),
+    ] {
+        let word = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, bytes);
+        let subject = if bytes.is_ascii() { format!("=?{name}?B?{word}?=") } else { bytes.into() };
+        let head = format!("Subject: {subject}\nContent-Type: text/plain; charset={name}");
+        let mail = parse(&head, bytes.as_bytes()).await;
+        assert_eq!((&*mail.subject, &*mail.content.text, mail.content.problem), (text, text, None));
+    }
+    let cut = parse("Content-Type: text/plain; charset=iso-2022-kr", b"\x0e>H3g\nNo. 1\x1b$").await;
+    assert!(cut.content.problem.is_some() && cut.content.attachments[0].name == "original.eml");
 }
 
 #[tokio::test]

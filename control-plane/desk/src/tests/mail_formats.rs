@@ -395,7 +395,7 @@ async fn bounces_are_recognised_in_plain_text_and_after_a_relay() {
         let copy = relayed.replace(OUR_ID, &format!("{prefix}{OUR_ID}"));
         let mail = format!("From: MAILER-DAEMON\n{report}\n\n{copy}\n--a--\n");
         let receipt = parse_raw(mail.replace('\n', "\r\n").into()).await.1.unwrap();
-        let apply = desk_records::conversations::outbound::apply_bounce;
+        let apply = desk_records::outbox::apply_bounce;
         assert!(apply(&site.desk, "mail", &receipt).await.unwrap(), "{prefix}");
     }
     let answer = format!(

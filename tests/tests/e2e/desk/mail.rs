@@ -7,12 +7,17 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use chaos::lab::bin_dir;
 use chaos::lab::desk::Desk;
+use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use chaos::peers::postgres::Postgres;
 use serde_json::{Value, json};
+use tests::console::{check_on_phone, go, shows};
 use tests::desk::mail::MailServer;
 use tests::desk::{Api, TIMEOUT, init_alone, serve_http};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
+use super::page::{click, open};
+use crate::console::pages::inspect;
 use crate::run;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -137,6 +142,132 @@ fn auto_responders_do_not_loop_and_a_bounce_reaches_an_agent() {
         ensure!(wait_for_counts(&api, 23).await?.len() == 23 && mail.files("all").len() == 20);
         Ok(())
     });
+}
+
+const REFUSED: &str = "refused@example.org 550 5.1.1 User unknown\n";
+
+/// Waits until the recipients of a conversation's first reply have these statuses.
+async fn await_statuses(api: &Api, path: &str, expected: &str) -> Result<()> {
+    let holds = |answer: &Value| {
+        let mut messages = answer["messages"].as_array().into_iter().flatten();
+        let reply = messages.find(|it| it["kind"] == "outbound").unwrap_or(&Value::Null);
+        let deliveries = reply["deliveries"].as_array().into_iter().flatten();
+        deliveries.filter_map(|it| it["status"].as_str()).eq(expected.split(' '))
+    };
+    api.wait_until(path, holds).await.map(drop)
+}
+
+#[test]
+fn a_refused_recipient_stops_no_other_and_is_named() {
+    run(async {
+        let dir = tempfile::tempdir()?;
+        let (desk, mail, api) = start(dir.path(), "", "").await?;
+        mail.refuse(&format!("{REFUSED}full@example.org 452 4.2.2 Mailbox full\n"))?;
+        mail.send("From: ana@example.org\nSubject: Invoice\nMessage-ID: <1@a>\n\nPlease send it.")
+            .await?;
+        wait_for_counts(&api, 1).await?;
+        let path = newest(&api).await?;
+        let cc = ["refused@example.org", "full@example.org", "gone@example.net"];
+        let recipients =
+            json!({ "to": ["ana@example.org"], "cc": cc, "bcc": ["audit@example.org"] });
+        let messages = format!("{path}/messages");
+        let id = api
+            .post(&messages, &json!({ "text": "It is INV-7", "recipients": recipients }))
+            .await?;
+        await_statuses(&api, &path, "sent failed queued failed sent").await?;
+        let next = json!({ "text": "One more thing", "recipients": { "to": ["ana@example.org"] } });
+        api.post(&messages, &next).await?;
+        mail.wait_for("One more thing").await?;
+        mail.refuse(REFUSED)?;
+        await_statuses(&api, &path, "sent failed sent failed sent").await?;
+
+        mail.send("From: full@example.org\nReferences: <1@a>\nSubject: Re: Invoice\n\nBetween us")
+            .await?;
+        let browser = BrowserOptions::new(Engine::Chromium).start(dir.path()).await?;
+        let page = open(&browser, &desk.link().await?).await?;
+        shows(&page, "Inbox").await?;
+        go(&page, path.trim_start_matches("/v1")).await?;
+        shows(&page, r"Partly delivered.*refused@example.org\s+Not delivered.*User unknown")
+            .await?;
+        shows(&page, r"gone@example.net\s+Not delivered.*No such mailbox").await?;
+        shows(&page, r"Follow-up\s+#\d+").await?;
+        inspect(&page, "desk-mail-recipients").await?;
+        check_on_phone(&page, "desk-mail-recipients", ".deliveries").await?;
+        mail.refuse("")?;
+        click(&page, "Send again").await?;
+        await_statuses(&api, &path, "sent sent sent failed sent").await?;
+        let copies = mail.wait_for_copies("INV-7", 4).await?;
+        let addresses =
+            ["ana", "audit", "full", "refused"].map(|name| format!("{name}@example.org"));
+        ensure!(
+            copies.keys().eq(&addresses) && mail.read_delivered("INV-7").len() == 4,
+            "{copies:?}"
+        );
+        let is_same = |text: &String| text.contains(&format!("Message-ID: <{id}@example.com>"));
+        ensure!(copies.values().all(is_same) && !copies[cc[0]].contains("audit@"), "{copies:?}");
+
+        mail.refuse(REFUSED)?;
+        see_users_without_mail(&desk, &api, &page).await?;
+        erase_while_connecting(&desk, &mail, &api, &path).await
+    });
+}
+
+/// A chat's withdrawn reply is stopped at the same point.
+async fn erase_while_connecting(
+    desk: &Desk,
+    mail: &MailServer,
+    api: &Api,
+    path: &str,
+) -> Result<()> {
+    let proxy = TcpListener::bind("127.0.0.1:8587").await?;
+    desk.put("channel mail", "email", "secret", |text| {
+        MailServer::configure(&text, "").replace("smtp://127.0.0.1:587", "smtp://127.0.0.1:8587")
+    })
+    .await?;
+    let contact = api.get(path).await?["conversation"]["contact_id"].take();
+    api.post(&format!("{path}/messages"), &json!({ "text": "Too late" })).await?;
+    let (mut client, _) = timeout(TIMEOUT, proxy.accept()).await??;
+    let contact = contact.as_str().context("no contact")?;
+    api.send(&format!("POST /v1/contacts/{contact}/erasure"), &json!({})).await?;
+    api.wait_until("/v1/conversations", |list| !list.to_string().contains(contact)).await?;
+    let mut server = TcpStream::connect("127.0.0.1:587").await?;
+    drop(timeout(TIMEOUT, tokio::io::copy_bidirectional(&mut client, &mut server)).await?);
+    // Postfix delivers in order.
+    mail.send(&text(1, 1)).await?;
+    wait_for_counts(api, 2).await?;
+    ensure!(mail.read_delivered("Too late").is_empty(), "an erased reply was sent");
+    Ok(())
+}
+
+async fn see_users_without_mail(desk: &Desk, api: &Api, page: &Page) -> Result<()> {
+    api.send("PUT /v1/documents/settings/security", &json!({ "text": "mail_channel = 'mail'" }))
+        .await?;
+    for (name, email) in
+        [("Early shift", "refused@example.org"), ("Late shift", "gone@example.net")]
+    {
+        let user = json!({ "email": email, "name": name, "rights": { "roles": ["agent"] } });
+        let id = api.post("/v1/users", &user).await?;
+        api.send(&format!("POST /v1/users/{id}/invitation"), &json!({})).await?;
+    }
+    api.wait_for("/v1/mail-failures", "/items/1").await?;
+    go(page, "/settings").await?;
+    shows(
+        page,
+        r"Early shift.*Not delivered\s+Invitation.*User unknown.*Late shift.*No such mailbox",
+    )
+    .await?;
+    inspect(page, "desk-users-without-mail").await?;
+    check_on_phone(page, "desk-users-without-mail", ".mail-failure").await?;
+    // Without a mesh, other findings fail.
+    let report = desk.run("check").await.unwrap_or_else(|error| format!("{error:#}"));
+    ensure!(report.contains("gone@example.net has not got an e-mail: it has bounced"), "{report}");
+
+    go(page, "/account").await?;
+    page.wait_for("document.querySelector('[name=by_mail]')?.checked").await?;
+    inspect(page, "desk-account-notifications").await?;
+    check_on_phone(page, "desk-account-notifications", "[name=by_mail]").await?;
+    page.click("[name=by_mail]").await?;
+    page.wait_for("!(await (await fetch('/v1/notifications/settings')).json()).by_mail").await
 }
 
 #[test]

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result};
 use async_trait::async_trait;
 use desk_platform::error::Retry;
 use desk_platform::jobs::{self, Job};
@@ -14,9 +14,12 @@ use desk_platform::maintenance::restored_at;
 use desk_platform::store::{Db, args};
 use desk_platform::{DAY, Desk, Timestamp, now, telemetry};
 use desk_records::conversations::Conversation;
-use desk_records::conversations::channel::{self, Channel, Outgoing};
-use desk_records::conversations::events::MessageSent;
+use desk_records::conversations::channel::{self, Channel};
+use desk_records::conversations::events::{ChatReplyRetried, MessageSent};
+use desk_records::conversations::mail::delivery::Deliveries;
 use desk_records::conversations::message::{Content, Kind, Message, Status};
+use desk_records::ids::ConversationId;
+use desk_records::outbox::{self, Mail, Record};
 use serde::{Deserialize, Serialize};
 
 use super::visit::Visit;
@@ -92,10 +95,26 @@ pub(super) async fn schedule(desk: &Desk, db: &mut Db, sent: &MessageSent) -> Re
     }
     let Some(conversation) = Conversation::find(desk, db, id).await? else { return Ok(()) };
     if Visit::of(desk, db, &conversation).await?.reply_address(&conversation).is_some() {
-        let job = MailReply { message: sent.message_id.clone(), since: now() + UNSEEN };
-        jobs::add_at(desk, db, &job, Some(&format!("mail {id}")), job.since).await?;
+        add_job(desk, db, id, &sent.message_id, now() + UNSEEN).await?;
     }
     Ok(())
+}
+
+pub(super) async fn retry(desk: &Desk, db: &mut Db, retried: &ChatReplyRetried) -> Result<()> {
+    let ChatReplyRetried { conversation_id, message_id } = retried;
+    db.run("DELETE FROM chat_mail WHERE id = $1", args![message_id]).await?;
+    add_job(desk, db, conversation_id, message_id, now()).await
+}
+
+async fn add_job(
+    desk: &Desk,
+    db: &mut Db,
+    conversation: &ConversationId,
+    message: &str,
+    run_at: Timestamp,
+) -> Result<()> {
+    let job = MailReply { message: message.to_owned(), since: now() + UNSEEN };
+    jobs::add_at(desk, db, &job, Some(&format!("mail {conversation}")), run_at).await.map(drop)
 }
 
 pub(super) async fn delete_old_rows(desk: &Desk) -> Result<()> {
@@ -140,17 +159,8 @@ fn mailbox_hash(desk: &Desk, address: &str) -> String {
 #[derive(Serialize, Deserialize)]
 pub(super) struct MailReply {
     message: String,
+    /// [`UNSEEN`] after it was queued.
     since: Timestamp,
-}
-
-struct Mail {
-    chat_channel: String,
-    replies: Vec<Message>,
-    /// An error says why it must not be sent.
-    through: Result<Channel>,
-    address: String,
-    subject: &'static str,
-    content: Content,
 }
 
 #[async_trait]
@@ -160,26 +170,48 @@ impl Job for MailReply {
 
     async fn run(self, desk: &Desk, _: &str) -> Result<()> {
         let mut db = desk.store.write().await?;
-        let mail = self.prepare(desk, &mut db).await?;
-        db.commit().await?;
-        let Some(mail) = mail else { return Ok(()) };
-        let outcome = self.send(desk, &mail).await;
-        let retry = outcome.as_ref().err().and_then(|error| error.downcast_ref::<Retry>());
-        if let Some(retry) = retry.filter(|_| now() < self.since + RETRY_PERIOD) {
-            // The server's words may name the customer.
-            return Err(anyhow!("the mail server did not take a chat's reply").context(*retry));
+        let Some((conversation, mut reply)) = Message::lock(desk, &mut db, &self.message).await?
+        else {
+            return Ok(());
+        };
+        match reply.content.deliveries.status() {
+            None => {}
+            // It may have been seen or withdrawn since the last attempt.
+            Some(Status::Queued) => {
+                reply.content.deliveries = Deliveries::default();
+                conversation.update(&mut db, &reply).await?;
+                db.mark_changed(&conversation.id);
+            }
+            Some(Status::Sending) => {
+                let record = Record::Messages(vec![self.message]);
+                record.change(desk, &mut db, &Deliveries::interrupt).await?;
+                return db.commit().await;
+            }
+            Some(_) => return Ok(()),
         }
-        let result = if outcome.is_ok() { "mailed" } else { "failed" };
-        telemetry::count_message(&mail.chat_channel, result);
-        self.record(desk, &mail.replies, outcome).await
+        let Some(mail) = self.prepare(desk, &mut db, &conversation).await? else {
+            return db.commit().await;
+        };
+        let attempt = outbox::send(desk, db, mail).await?;
+        match attempt.status {
+            None | Some(Status::Queued) => {}
+            Some(Status::Sent) => {
+                telemetry::count_message(&conversation.channel, "mailed");
+                set_mailed(desk, &conversation.id).await?;
+            }
+            Some(_) => telemetry::count_message(&conversation.channel, "failed"),
+        }
+        attempt.job_result(Retry::SOON)
     }
 }
 
 impl MailReply {
-    async fn prepare(&self, desk: &Desk, db: &mut Db) -> Result<Option<Mail>> {
-        let Some((conversation, _)) = Message::lock(desk, db, &self.message).await? else {
-            return Ok(None);
-        };
+    async fn prepare(
+        &self,
+        desk: &Desk,
+        db: &mut Db,
+        conversation: &Conversation,
+    ) -> Result<Option<Mail>> {
         db.lock("chat mail").await?;
         // These are from an earlier attempt.
         db.run("DELETE FROM chat_mail WHERE mail_id = $1", args![&self.message]).await?;
@@ -187,16 +219,17 @@ impl MailReply {
         let Some(chat) = channel.as_ref().and_then(Channel::settings::<Chat>) else {
             return Ok(None);
         };
-        let address = Visit::of(desk, db, &conversation).await?.reply_address(&conversation);
+        let address = Visit::of(desk, db, conversation).await?.reply_address(conversation);
         let Some((name, address)) = chat.mail_channel.as_ref().zip(address) else {
             return Ok(None);
         };
-        let replies = self.unsent_replies(db, &conversation).await?;
-        if replies.is_empty() {
+        let since = self.since - UNSEEN;
+        let mut replies = self.unsent_replies(db, conversation).await?;
+        if replies.is_empty() || since <= restored_at(db).await? {
             return Ok(None);
         }
         let recipient = mailbox_hash(desk, &address);
-        let through = async {
+        let channel = async {
             check_daily_limit(db, &conversation.channel, chat).await?;
             anyhow::ensure!(
                 count_mails(db, "recipient", &recipient).await? < MAILS_OF_ADDRESS_PER_DAY,
@@ -204,18 +237,32 @@ impl MailReply {
             );
             find_mail_channel(desk, db, name).await
         };
-        let through = through.await;
-        if through.is_ok() {
-            let row = |reply: &Message| {
-                args![&reply.id, &self.message, &conversation.channel, &recipient, now()]
-            };
-            let rows = replies.iter().map(row).collect();
+        let channel = channel.await;
+        let ids = Vec::from_iter(replies.iter().map(|reply| reply.id.clone()));
+        if channel.is_ok() {
+            let row =
+                |id: &String| args![id, &self.message, &conversation.channel, &recipient, now()];
+            let rows = ids.iter().map(row).collect();
             db.insert("chat_mail (id, mail_id, channel, recipient, sent_at)", rows).await?;
         }
+        let mut others = Vec::from_iter(ids.iter().skip(1).cloned());
+        for reply in &mut replies {
+            reply.content.deliveries = Deliveries::queued(address.clone());
+            reply.content.mailed_with = std::mem::take(&mut others);
+            conversation.update(db, reply).await?;
+        }
         let [subject, footer] = words(conversation.language.as_deref());
-        let content = compose(db, &replies, footer).await?;
-        let chat_channel = conversation.channel.clone();
-        Ok(Some(Mail { chat_channel, replies, through, address, subject, content }))
+        Ok(Some(Mail {
+            id: self.message.clone(),
+            record: Record::Messages(ids),
+            channel,
+            subject: subject.to_owned(),
+            content: compose(db, &replies, footer).await?,
+            reply_context: String::new(),
+            received_at: None,
+            since,
+            retry_period: UNSEEN + RETRY_PERIOD,
+        }))
     }
 
     /// Returns none if the job's own reply needs no e-mail, because each later one has its own job.
@@ -227,12 +274,12 @@ impl MailReply {
         let messages = conversation.messages(db, (i64::MAX, ""), REPLIES_MAX).await?;
         let mut replies = Vec::<Message>::new();
         let mut bytes = 0;
-        let restored_at = restored_at(db).await?;
         for message in messages.into_iter().skip_while(|message| message.id != self.message) {
+            // Only this row tells of a reply that 0.4.0 has mailed.
             let sql = "SELECT id FROM chat_mail WHERE id = $1";
             let is_due = message.kind == Kind::Outbound
-                && message.created_at > restored_at
                 && matches!(message.status, Status::Sent | Status::Delivered)
+                && message.content.deliveries.status() <= Some(Status::Queued)
                 && is_user(db, &message.author).await?
                 && !db.exists(sql, args![&message.id]).await?;
             if is_due {
@@ -247,47 +294,16 @@ impl MailReply {
         }
         Ok(replies)
     }
+}
 
-    async fn send(&self, desk: &Desk, mail: &Mail) -> Result<()> {
-        let channel = mail.through.as_ref().map_err(|error| anyhow!("{error}"))?;
-        let outgoing = Outgoing {
-            id: &self.message,
-            to: &channel.adapter.recipient(&mail.address).context("the address is not valid")?,
-            subject: mail.subject,
-            reply_context: "",
-            received_at: None,
-            content: &mail.content,
-        };
-        channel.adapter.send(&channel.link(desk), &outgoing).await.map(drop)
+async fn set_mailed(desk: &Desk, id: &ConversationId) -> Result<()> {
+    let mut db = desk.store.write().await?;
+    if let Some(conversation) = Conversation::lock(desk, &mut db, id).await? {
+        let mut visit = Visit::of(desk, &mut db, &conversation).await?;
+        visit.set_mailed();
+        visit.save(desk, &mut db, &conversation).await?;
     }
-
-    /// A failure shows at the replies, and opens the conversation for its owner.
-    async fn record(&self, desk: &Desk, replies: &[Message], outcome: Result<()>) -> Result<()> {
-        let mut db = desk.store.write().await?;
-        for reply in replies {
-            let Some((mut conversation, mut reply)) =
-                Message::lock(desk, &mut db, &reply.id).await?
-            else {
-                continue;
-            };
-            let Err(error) = &outcome else {
-                let mut visit = Visit::of(desk, &mut db, &conversation).await?;
-                visit.set_mailed();
-                visit.save(desk, &mut db, &conversation).await?;
-                break;
-            };
-            if reply.status != Status::Read {
-                let why = error.root_cause().to_string();
-                reply.status = Status::Failed;
-                reply.content.problem =
-                    Some(format!("the visitor has not seen it, and the e-mail failed: {why}"));
-                conversation.update(&mut db, &reply).await?;
-                conversation.report_failure(desk, &mut db, &reply).await?;
-                conversation.save(&mut db).await?;
-            }
-        }
-        db.commit().await
-    }
+    db.commit().await
 }
 
 async fn compose(db: &mut Db, replies: &[Message], footer: &str) -> Result<Content> {

@@ -154,10 +154,9 @@ pub(super) fn authenticate(policy: &Policy, message: &Message<'_>) -> Authentica
 }
 
 /// Leaves out what no reply could be sent to.
-fn read_list(list: Option<&Address<'_>>, count_max: usize) -> Vec<String> {
-    let addresses = list.into_iter().flat_map(Address::iter).filter_map(read_author);
-    let valid = addresses.map(|it| it.address).filter(|it| it.parse::<lettre::Address>().is_ok());
-    valid.take(count_max).collect()
+fn read_list(list: Option<&Address<'_>>, count_max: usize) -> Vec<Author> {
+    let authors = list.into_iter().flat_map(Address::iter).filter_map(read_author);
+    authors.filter(|it| it.address.parse::<lettre::Address>().is_ok()).take(count_max).collect()
 }
 
 /// Returns nothing for a mail without a sender.
@@ -178,14 +177,20 @@ pub(super) fn read_headers(policy: &Policy, message: &Message<'_>) -> Option<Hea
         }
     }
     let to = read_list(message.to(), RECIPIENTS_MAX);
+    let cc = read_list(message.cc(), RECIPIENTS_MAX - to.len());
+    let named =
+        to.iter().chain(&cc).filter(|it| !it.name.is_empty() && !policy.is_form(&it.address));
+    let names = named.map(|it| (it.address.clone(), it.name.clone())).collect();
+    let [to, cc] = [to, cc].map(|list| Vec::from_iter(list.into_iter().map(|it| it.address)));
     Some(Headers {
         reply_to: reply_to
             .map(|it| it.address)
             .filter(|it| *it != from.address && !policy.is_form(it)),
         from: Some(from),
         via,
-        cc: read_list(message.cc(), RECIPIENTS_MAX - to.len()),
         to,
+        cc,
+        names,
         authentication: Some(authentication),
         ..Headers::default()
     })

@@ -28,7 +28,7 @@ fn subject(from: &Mailbox, message: &Outgoing<'_>) -> String {
 }
 
 /// Writes the domain in Punycode, which needs no SMTPUTF8.
-fn to_ascii(address: &str) -> Result<Address> {
+pub(super) fn to_ascii(address: &str) -> Result<Address> {
     let address: Address = address.parse()?;
     if address.domain().is_ascii() {
         return Ok(address);
@@ -54,8 +54,9 @@ fn head(mut from: Mailbox, message: &Outgoing<'_>, headers: &Headers) -> Result<
         (&headers.bcc, MessageBuilder::bcc),
     ];
     for (addresses, add) in lists {
-        for address in addresses {
-            builder = add(builder, Mailbox::new(None, to_ascii(address)?));
+        // The envelope refuses an invalid address, and the others still get the mail.
+        for address in addresses.iter().filter_map(|address| to_ascii(address).ok()) {
+            builder = add(builder, Mailbox::new(None, address));
         }
     }
     if let Some(parent) = earlier.rsplit(' ').next().filter(|parent| !parent.is_empty()) {

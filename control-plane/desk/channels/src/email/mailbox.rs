@@ -16,8 +16,9 @@ use desk_platform::store::{Db, args};
 use desk_platform::{DAY, Desk, MINUTE, SECOND, Timestamp, new_id, now, rfc3339};
 use desk_records::contacts::upgrade::can_file_mail;
 use desk_records::conversations::channel::{self, Channel, Incoming, Link};
+use desk_records::conversations::inbound;
 use desk_records::conversations::message::Content;
-use desk_records::conversations::{inbound, outbound};
+use desk_records::outbox;
 use futures_util::TryStreamExt as _;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
@@ -261,7 +262,7 @@ async fn store(
         incoming.content.problem = Some(problem);
     }
     if let Some(bounce) = bounce
-        && outbound::apply_bounce(link.desk, &link.channel.name, &bounce).await?
+        && outbox::apply_bounce(link.desk, &link.channel.name, &bounce).await?
     {
         return Ok(());
     }

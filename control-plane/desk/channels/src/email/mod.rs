@@ -1,4 +1,4 @@
-//! E-mail: `mailbox` reads by IMAP, `parse` understands it, `compose` writes it, and this file sends by SMTP.
+//! E-mail: `mailbox` reads by IMAP, `parse` understands it, `compose` writes it, and `smtp` sends it.
 
 mod addresses;
 mod compose;
@@ -8,6 +8,7 @@ mod limits;
 pub(crate) mod mailbox;
 pub mod parse;
 mod senders;
+mod smtp;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -23,13 +24,12 @@ use desk_platform::language::Text;
 use desk_platform::markdown;
 use desk_platform::store::Db;
 use desk_platform::{Desk, template};
-use desk_records::conversations::channel::adapter::{Limits, refused};
+use desk_records::conversations::channel::adapter::{Envelope, Limits, refused};
 use desk_records::conversations::channel::{Adapter, Channel, Link, Outgoing, Sender};
 use lettre::message::Mailbox;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, TlsParameters};
 use lettre::transport::smtp::extension::ClientId;
-use lettre::transport::smtp::response::Response;
 use mesh_storage::http::{Reach, resolve_within};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -39,9 +39,7 @@ use url::Url;
 use self::addresses::Policy;
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
-const SEND_TIMEOUT: Duration = Duration::from_secs(300);
 const AUTOMATIC_PER_HOUR: u32 = 300;
-const QUEUE_ID_BYTES_MIN: usize = 8;
 /// A reply and its signature.
 const PREVIEW_CHARS_MAX: usize = 12_000;
 const SIGNATURE_VARIABLES: [&str; 2] = ["agent.name", "agent.email"];
@@ -238,15 +236,6 @@ pub(crate) struct Advice {
     pub(crate) server: Option<String>,
 }
 
-/// Returns the id in an answer such as `250 Ok 0100019a-000000`, which a relay may use as `Message-ID`.
-fn read_queue_id(response: &Response) -> Option<String> {
-    let words = response.message().flat_map(|line| line.split([' ', '<', '>', '=']));
-    let ids = words.filter_map(|word| word.split('@').next());
-    let ids = ids
-        .filter(|id| id.len() >= QUEUE_ID_BYTES_MIN && id.contains(|c: char| c.is_ascii_digit()));
-    ids.max_by_key(|id| id.len()).map(str::to_owned)
-}
-
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Markdown {
@@ -316,26 +305,26 @@ impl Adapter for Email {
     }
 
     async fn send(&self, link: &Link<'_>, message: &Outgoing<'_>) -> Result<Option<String>> {
+        let recipients = std::slice::from_ref(&message.to.address);
+        let mut envelope = Envelope { recipients, refusals: Vec::new(), last_check: None };
+        let id = self.send_to(link, message, &mut envelope).await?;
+        envelope.refusals.pop().map_or(Ok(id), |refusal| Err(refusal.error))
+    }
+
+    async fn send_to(
+        &self,
+        link: &Link<'_>,
+        message: &Outgoing<'_>,
+        envelope: &mut Envelope<'_>,
+    ) -> Result<Option<String>> {
         let mut files = Vec::new();
         for file in &message.content.attachments {
             files.push(file.read(link.desk).await.map_err(Retry::unless_decided)?);
         }
         let mail = compose::compose(self.mailbox()?, message, files)
             .map_err(|error| refused(error.to_string()))?;
-        let mut smtp = self.connect_smtp(link).await.map_err(Retry::unless_decided)?;
-        let sent =
-            tokio::time::timeout(SEND_TIMEOUT, smtp.send(mail.envelope(), &mail.formatted())).await;
-        match sent.ok().context("the server did not answer")? {
-            Ok(response) => {
-                drop(tokio::time::timeout(Duration::from_secs(2), smtp.quit()).await);
-                Ok(read_queue_id(&response))
-            }
-            Err(error) if error.is_transient() => Err(anyhow!("{error}").context(Retry::SOON)),
-            Err(error) if error.is_permanent() || error.is_client() => {
-                Err(refused(error.to_string()))
-            }
-            Err(error) => Err(anyhow!("{error}")),
-        }
+        let connection = self.connect_smtp(link).await.map_err(Retry::unless_decided)?;
+        smtp::transmit(connection, &mail, envelope).await
     }
 
     async fn probe(&self, link: &Link<'_>) -> Result<String> {

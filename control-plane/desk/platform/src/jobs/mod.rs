@@ -160,6 +160,11 @@ pub async fn save(desk: &Desk, id: &str, job: &impl Job) -> Result<()> {
         .map(drop)
 }
 
+/// Lets the later jobs of a running job's lane go ahead of its next attempts.
+pub async fn leave_lane(desk: &Desk, id: &str) -> Result<()> {
+    desk.store.run("UPDATE job SET lane = NULL WHERE id = $1", args![id]).await.map(drop)
+}
+
 #[derive(Deserialize)]
 pub struct Claim {
     pub id: String,

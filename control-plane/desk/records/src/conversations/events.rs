@@ -1,6 +1,5 @@
 //! What happens to conversations.
 
-use desk_platform::Timestamp;
 use desk_platform::ids::UserId;
 use serde::Serialize;
 
@@ -79,11 +78,10 @@ pub struct MessageSent {
     pub mentions: Vec<UserId>,
 }
 
-/// A message of an e-mail conversation has recipients to whom it is still to be sent.
-pub struct MailQueued {
+/// An agent wants an e-mail to be sent once more to those who have not got it.
+pub struct MailRetried {
     pub conversation_id: ConversationId,
     pub message_id: String,
-    pub since: Timestamp,
 }
 
 /// An agent wants a chat's reply to be sent by e-mail once more.

@@ -1,34 +1,28 @@
-//! Sends messages, one request to the provider for each, and follows their delivery.
+//! Sends messages, one request to the provider for each, and follows their delivery. E-mail goes
+//! through the outbox instead.
 
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use async_trait::async_trait;
-use desk_platform::access::MAIL_ID_PREFIX;
 use desk_platform::error::{Permanent, Retry, conflict};
 use desk_platform::jobs::{self, Job};
 use desk_platform::maintenance::restored_at;
 use desk_platform::store::{Db, args};
 use desk_platform::{DAY, Desk, HOUR, Timestamp, now, telemetry, words};
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::channel::{self, Channel, Outgoing, Receipt, Target, provider_hash};
 use super::message::{Content, Event, Kind, Message, Status};
-use super::{BOT, Conversation, State, find_latest, mail, test_message, thread_hash};
+use super::{BOT, Conversation, State, find_latest, test_message, thread_hash};
 use crate::contacts::phone_hash;
 use crate::ids::ConversationId;
 
 /// A message that the provider has not taken by then has failed.
-const RETRY_PERIOD: Duration = HOUR;
+pub(crate) const RETRY_PERIOD: Duration = HOUR;
 /// A receipt can overtake the answer that has the provider's id.
 const RECEIPT_DELAY: Duration = Duration::from_secs(10);
-/// Begins the id of an e-mail about a user's notifications. A UUID follows.
-pub(crate) const NOTIFICATION_ID_PREFIX: &str = "notification-";
-
-/// Returns the UUID in the id of an e-mail to a user.
-pub fn strip_notice_prefix(id: &str) -> Option<&str> {
-    [NOTIFICATION_ID_PREFIX, MAIL_ID_PREFIX].into_iter().find_map(|prefix| id.strip_prefix(prefix))
-}
 
 impl Conversation {
     /// Returns until when free text may be sent, if the channel has a limit.
@@ -46,7 +40,7 @@ impl Conversation {
     }
 
     /// Refuses what the provider's rules or the customer forbid.
-    pub(super) async fn check_sendable(
+    pub(crate) async fn check_sendable(
         &self,
         desk: &Desk,
         db: &mut Db,
@@ -113,6 +107,10 @@ fn split(channel: &Channel, mut content: Content) -> Vec<Content> {
     parts
 }
 
+pub(crate) fn lane(conversation: &ConversationId) -> String {
+    format!("send {conversation}")
+}
+
 pub(super) async fn add_job(
     desk: &Desk,
     db: &mut Db,
@@ -120,8 +118,7 @@ pub(super) async fn add_job(
     message: &str,
 ) -> Result<()> {
     let job = SendMessage { message: message.to_owned(), since: now() };
-    let lane = format!("send {conversation}");
-    jobs::add(desk, db, &job, Some(&lane)).await.map(drop)
+    jobs::add(desk, db, &job, Some(&lane(conversation))).await.map(drop)
 }
 
 impl Conversation {
@@ -196,26 +193,6 @@ pub async fn send_automatic(
     Ok(false)
 }
 
-/// Sends a text that belongs to no conversation. Never call it inside a transaction.
-pub async fn send_notice(
-    desk: &Desk,
-    channel: &Channel,
-    id: &str,
-    to: &str,
-    subject: &str,
-    text: &str,
-) -> Result<()> {
-    let message = Outgoing {
-        id,
-        to: &channel.adapter.recipient(to).unwrap_or_else(|| channel::Sender::verified(to)),
-        subject,
-        reply_context: "",
-        received_at: None,
-        content: &Content { is_automatic: true, ..Content::text(text) },
-    };
-    channel.adapter.send(&channel.link(desk), &message).await.map(drop)
-}
-
 /// Not every auto-responder says that it is one.
 async fn is_looping(db: &mut Db, channel: &Channel, conversation: &Conversation) -> Result<bool> {
     let sql = "SELECT COUNT(*) FROM conversation AS c JOIN message AS m ON m.conversation_id = c.id \
@@ -232,6 +209,11 @@ async fn is_flooded(db: &mut Db, channel: &Channel) -> Result<bool> {
         AND m.status <> 'failed'";
     Ok(db.one(sql, args![&channel.name, now() - HOUR]).await?.unwrap_or(0_i64) >= limit)
 }
+
+/// Runs the job of a message in an e-mail conversation, given its id and the time when it was queued.
+pub(crate) struct MailSender(
+    pub(crate) for<'a> fn(&'a Desk, &'a str, Timestamp) -> BoxFuture<'a, Result<()>>,
+);
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct SendMessage {
@@ -252,6 +234,12 @@ impl Job for SendMessage {
 async fn deliver(desk: &Desk, id: &str, since: Timestamp) -> Result<()> {
     let mut db = desk.store.write().await?;
     let found = Message::lock(desk, &mut db, id).await?;
+    if found.as_ref().is_some_and(|(conversation, _)| conversation.kind == channel::EMAIL)
+        && let Some(MailSender(send)) = desk.app.all().first()
+    {
+        db.commit().await?;
+        return send(desk, id, since).await;
+    }
     let Some((mut conversation, mut message)) =
         found.filter(|(_, it)| it.status <= Status::Sending)
     else {
@@ -282,12 +270,11 @@ async fn deliver(desk: &Desk, id: &str, since: Timestamp) -> Result<()> {
     message.status = Status::Sending;
     conversation.update(&mut db, &message).await?;
     conversation.save(&mut db).await?;
-    let subject = mail::reply::complete(&mut db, &conversation, &mut message.content).await?;
     db.commit().await?;
     let outgoing = Outgoing {
         id,
         to: &conversation.details.sender,
-        subject: &subject,
+        subject: &conversation.details.subject,
         reply_context: &reply_context,
         received_at: conversation.received_at,
         content: &message.content,
@@ -373,12 +360,7 @@ pub async fn apply_receipt(desk: &Desk, channel: &str, receipt: &Receipt) -> Res
     }
     for id in &ids {
         let found = Message::lock(desk, &mut db, id).await?;
-        let is_news = |(conversation, message): &(Conversation, Message)| {
-            // A widget has fetched the reply, nobody has seen it, and its mail has bounced.
-            let is_unseen =
-                conversation.kind == channel::CHAT && message.status == Status::Delivered;
-            message.status < receipt.status || (is_unseen && receipt.status == Status::Failed)
-        };
+        let is_news = |(_, message): &(Conversation, Message)| message.status < receipt.status;
         let Some((mut conversation, mut message)) = found.filter(is_news) else {
             continue;
         };
@@ -392,24 +374,6 @@ pub async fn apply_receipt(desk: &Desk, channel: &str, receipt: &Receipt) -> Res
     }
     db.commit().await?;
     Ok(!ids.is_empty())
-}
-
-/// Applies a mailbox's receipt, which may also be about a web chat's reply that went out by mail.
-pub async fn apply_bounce(desk: &Desk, channel: &str, receipt: &Receipt) -> Result<bool> {
-    if matches!(&receipt.target, Target::Own(id) if strip_notice_prefix(id).is_some()) {
-        if let Some(problem) = &receipt.problem {
-            tracing::warn!(channel, "an e-mail to a user was not delivered: {problem}");
-            telemetry::count_drop("notification_mail");
-        }
-        return Ok(true);
-    }
-    let sql = "SELECT c.channel FROM message AS m JOIN conversation AS c ON c.id = m.conversation_id \
-        WHERE m.id = $1 AND c.kind = 'chat'";
-    let chat: Option<String> = match &receipt.target {
-        Target::Own(id) => desk.store.one(sql, args![id]).await?,
-        _ => None,
-    };
-    apply_receipt(desk, chat.as_deref().unwrap_or(channel), receipt).await
 }
 
 #[derive(Serialize, Deserialize)]

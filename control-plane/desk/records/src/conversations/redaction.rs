@@ -25,9 +25,11 @@ pub(super) fn mask(incoming: &mut Incoming, packs: &Packs) {
         incoming.subject = subject;
         remove_originals(&mut incoming.content);
     }
-    let from = incoming.content.mail.iter_mut().flat_map(|headers| &mut headers.from);
+    let names = incoming.content.mail.iter_mut().flat_map(|headers| {
+        headers.from.iter_mut().map(|it| &mut it.name).chain(headers.names.values_mut())
+    });
     let files = incoming.content.attachments.iter_mut().map(|file| &mut file.name);
-    for name in from.map(|it| &mut it.name).chain(files).chain([&mut incoming.sender.name]) {
+    for name in names.chain(files).chain([&mut incoming.sender.name]) {
         *name = text::mask_cards_in_field(name);
     }
     for context in &mut incoming.content.context {

@@ -47,7 +47,7 @@ pub(crate) fn register(app: &mut App) {
     app.periodic("notifications", reminders::INTERVAL, |desk| {
         Box::pin(reminders::handle_due(desk, now()))
     });
-    let fix = "check the e-mail channel that this names in Settings, Channels";
+    let fix = "choose a mailbox for notifications in Settings, General";
     app.check("notifications", Level::Warning, fix, |desk| Box::pin(reminders::check(desk)));
     personal_data::declare(app, data::Inbox);
 }
@@ -90,5 +90,17 @@ fn routes(api: &mut Api) {
         Contacts,
         "Mark notifications as read",
         notifications::mark_read,
+    );
+    api.route(
+        "GET /v1/notifications/settings",
+        Contacts,
+        "Read whether this user gets e-mails about notifications",
+        reminders::read_settings,
+    );
+    api.route(
+        "PUT /v1/notifications/settings",
+        Contacts,
+        "Turn this user's e-mails about notifications on or off",
+        reminders::replace_settings,
     );
 }

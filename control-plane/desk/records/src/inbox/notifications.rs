@@ -22,7 +22,7 @@ use crate::ids::{CallId, ConversationId};
 
 pub(super) const MENTIONS_MAX: usize = 20;
 /// An unread notification is sent by e-mail after this time.
-pub(super) const MAIL_DELAY: Duration = Duration::from_mins(10);
+const MAIL_DELAY: Duration = Duration::from_mins(10);
 const PER_USER_MAX: usize = 500;
 const TRIMMED_AT_ONCE: usize = 10_000;
 const LIFETIME: Duration = Duration::from_hours(30 * 24);

@@ -2,31 +2,22 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, ensure};
 use desk_platform::access::users::User;
-use desk_platform::documents::Document;
+use desk_platform::http::{Context, Done, Empty, NoParams};
 use desk_platform::ids::UserId;
 use desk_platform::maintenance::BackupRestored;
+use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Db, args};
-use desk_platform::{DAY, Desk, Timestamp, new_id, telemetry};
+use desk_platform::{Desk, Timestamp};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-use super::notifications::{MAIL_DELAY, trim};
-use crate::conversations::channel::{self, Channel};
-use crate::conversations::outbound::{NOTIFICATION_ID_PREFIX, send_notice};
+use super::notifications::trim;
 use crate::ids::ConversationId;
+use crate::outbox::{Purpose, UserMail, find_user_channel, mail_user};
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(30);
-const RETRY_PERIOD: Duration = DAY;
-const SEND_TIMEOUT: Duration = Duration::from_secs(60);
-/// The row of `meta` with the error of the last e-mail. It is empty after a success.
-const FAILURE: &str = "notification_failure";
-
-/// Returns the first e-mail channel by name.
-async fn find_channel(desk: &Desk) -> Result<Option<Channel>> {
-    let documents = Document::all(&mut desk.store.read().await?, channel::DOCUMENT).await?;
-    let channels = documents.iter().filter_map(|document| Channel::open(desk, document).ok());
-    Ok(channels.filter(|it| it.kind == channel::EMAIL).min_by_key(|it| it.name.clone()))
-}
 
 pub(super) async fn cancel_restored(_: &Desk, db: &mut Db, _: &BackupRestored) -> Result<()> {
     db.run("UPDATE notification SET mail_at = NULL WHERE mail_at IS NOT NULL", args![])
@@ -35,88 +26,94 @@ pub(super) async fn cancel_restored(_: &Desk, db: &mut Db, _: &BackupRestored) -
 }
 
 pub async fn handle_due(desk: &Desk, now: Timestamp) -> Result<()> {
-    let began = desk_platform::now();
     trim(desk, now).await?;
     let sql = "SELECT account_id FROM notification WHERE mail_at <= $1 \
         GROUP BY account_id ORDER BY MIN(mail_at) LIMIT 200";
-    let users: Vec<UserId> = desk.store.all(sql, args![now]).await?;
-    if users.is_empty() {
-        return Ok(());
-    }
-    let channel = find_channel(desk).await?;
-    for user in users {
-        // The earlier e-mails may have taken longer than a claim lasts.
-        let elapsed = desk_platform::now().since(began);
-        remind(desk, channel.as_ref(), &user, now + elapsed).await?;
+    for user in desk.store.all::<UserId>(sql, args![now]).await? {
+        let mut db = desk.store.write().await?;
+        remind(desk, &mut db, &user, now).await?;
+        db.commit().await?;
     }
     Ok(())
 }
 
-/// One e-mail covers all of a user's unread notifications, so nobody gets more than one in ten minutes.
-async fn remind(
-    desk: &Desk,
-    channel: Option<&Channel>,
-    user: &UserId,
-    now: Timestamp,
-) -> Result<()> {
-    let mut db = desk.store.write().await?;
-    db.lock(&format!("reminder {user}")).await?;
-    // This keeps other instances from sending it too, and is the next attempt if this one fails.
-    let retry_at = now + MAIL_DELAY;
-    let sql = "UPDATE notification SET mail_at = $3 WHERE account_id = $1 AND mail_at IS NOT NULL \
-        AND EXISTS (SELECT 1 FROM notification WHERE account_id = $1 AND mail_at <= $2) \
-        RETURNING conversation_id, at, \
-        (SELECT COUNT(*) FROM conversation WHERE id = conversation_id AND (state <> 'closed' OR notification.kind = 'mention'))";
-    let mut due: Vec<(ConversationId, Timestamp, bool)> =
-        db.all(sql, args![user, now, retry_at]).await?;
-    let recipient = User::find(&mut db, "id", user).await?.filter(|it| !it.rights.is_disabled);
-    db.commit().await?;
-    if due.is_empty() {
-        return Ok(());
-    }
-    due.retain(|(.., is_current)| *is_current);
-    if let (Some(channel), Some(recipient), Some((first, ..))) = (channel, recipient, due.first()) {
-        let path = match due.iter().all(|(id, ..)| id == first) {
-            true => format!("conversations/{first}"),
-            false => "inbox/mine".to_owned(),
-        };
-        if !send(desk, channel, &recipient.email, &path).await? {
-            if due.iter().any(|(_, at, _)| *at > now - RETRY_PERIOD) {
-                return Ok(());
-            }
-            telemetry::count_drop("notification_mail");
-        }
-    }
-    let sql = "UPDATE notification SET mail_at = NULL WHERE account_id = $1 AND mail_at = $2";
-    desk.store.run(sql, args![user, retry_at]).await.map(drop)
+async fn wants_mail(db: &mut Db, user: &UserId) -> Result<bool> {
+    db.exists("SELECT id FROM account WHERE id = $1 AND mails_notifications = 1", args![user]).await
 }
 
-/// Returns whether the mail server has taken it.
-async fn send(desk: &Desk, channel: &Channel, to: &str, path: &str) -> Result<bool> {
-    let text = format!("You have unread notifications:\n\n{}/{path}", desk.config.url);
-    let id = format!("{NOTIFICATION_ID_PREFIX}{}", new_id());
-    let sending = send_notice(desk, channel, &id, to, "Unread notifications in your inbox", &text);
-    let outcome = tokio::time::timeout(SEND_TIMEOUT, sending).await;
-    let failure = match outcome.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-        Ok(()) => String::new(),
-        Err(error) => format!("the channel {} cannot send them to {to}: {error:#}", channel.name),
+/// One e-mail covers all of a user's unread notifications, so nobody gets more than one in ten minutes.
+async fn remind(desk: &Desk, db: &mut Db, user: &UserId, now: Timestamp) -> Result<()> {
+    db.lock(&format!("reminder {user}")).await?;
+    let sql = "UPDATE notification SET mail_at = NULL WHERE account_id = $1 AND mail_at IS NOT NULL \
+        AND EXISTS (SELECT 1 FROM notification WHERE account_id = $1 AND mail_at <= $2) \
+        RETURNING conversation_id, \
+        (SELECT COUNT(*) FROM conversation WHERE id = conversation_id AND (state <> 'closed' OR notification.kind = 'mention'))";
+    let mut due: Vec<(ConversationId, bool)> = db.all(sql, args![user, now]).await?;
+    due.retain(|(_, is_current)| *is_current);
+    let Some((first, _)) = due.first() else { return Ok(()) };
+    let is_on = Settings::load(db).await?.mail_notifications
+        && wants_mail(db, user).await?
+        && find_user_channel(desk, db).await?.is_some();
+    let Some(user) = User::find(db, "id", user).await?.filter(|_| is_on) else { return Ok(()) };
+    let path = match due.iter().all(|(id, _)| id == first) {
+        true => format!("conversations/{first}"),
+        false => "inbox/mine".to_owned(),
     };
-    let mut db = desk.store.write().await?;
-    db.set_meta(FAILURE, &failure).await?;
-    db.commit().await?;
-    Ok(failure.is_empty())
+    let url = &desk.config.url;
+    let mail = UserMail {
+        purpose: Purpose::Notification,
+        subject: "Unread notifications in your inbox".to_owned(),
+        text: format!(
+            "You have unread notifications:\n\n{url}/{path}\n\nTo turn these e-mails off, open {url}/account"
+        ),
+        file: None,
+    };
+    mail_user(desk, db, &user, mail).await.map(drop)
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NotificationSettings {
+    /// Whether a notification that stays unread becomes an e-mail.
+    by_mail: bool,
+}
+
+pub(super) async fn read_settings(
+    cx: Context,
+    _: NoParams,
+    _: Empty,
+) -> Result<NotificationSettings> {
+    let user = &cx.principal.user()?.id;
+    Ok(NotificationSettings { by_mail: wants_mail(&mut cx.store.read().await?, user).await? })
+}
+
+pub(super) async fn replace_settings(
+    cx: Context,
+    _: NoParams,
+    NotificationSettings { by_mail }: NotificationSettings,
+) -> Result<Done> {
+    let user = &cx.principal.user()?.id;
+    let mut db = cx.store.write().await?;
+    db.run("UPDATE account SET mails_notifications = $2 WHERE id = $1", args![user, by_mail])
+        .await?;
+    cx.commit(db, "user.notifications", user).await
 }
 
 pub async fn check(desk: &Desk) -> Result<String> {
-    let Some(channel) = find_channel(desk).await? else {
-        return Ok("they appear only in the workspace, because there is no e-mail channel".into());
-    };
     let mut db = desk.store.read().await?;
-    let sql = "SELECT id FROM notification WHERE mail_at IS NOT NULL LIMIT 1";
-    if let Some(failure) = db.meta(FAILURE).await?.filter(|failure| !failure.is_empty())
-        && db.exists(sql, args![]).await?
-    {
-        bail!(failure);
-    }
-    Ok(format!("the channel {} sends those that stay unread", channel.name))
+    let Settings { mail_notifications, notification_channel: chosen, .. } =
+        Settings::load(&mut db).await?;
+    let channel = find_user_channel(desk, &mut db).await?;
+    ensure!(
+        channel.is_some() || chosen.is_empty(),
+        "notification_channel is {chosen:?}, but there is no such e-mail channel"
+    );
+    let why = match channel {
+        Some(channel) if mail_notifications => {
+            return Ok(format!("the channel {} sends those that stay unread", channel.name));
+        }
+        Some(_) => "mail_notifications is off",
+        None => "there is no e-mail channel",
+    };
+    Ok(format!("they appear only in the workspace, because {why}"))
 }

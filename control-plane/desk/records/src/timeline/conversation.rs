@@ -2,7 +2,9 @@
 
 use anyhow::Result;
 use desk_platform::Timestamp;
+use desk_platform::error::Refusal;
 use desk_platform::http::{Context, Empty, Page, read_position, write_cursor};
+use desk_platform::store::{Db, args};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -19,6 +21,31 @@ use crate::ids::ConversationId;
 const MESSAGES_PER_PAGE: i64 = 100;
 
 #[derive(Serialize, JsonSchema)]
+struct Continuation {
+    id: ConversationId,
+    number: Option<i64>,
+}
+
+async fn find_continuations(
+    cx: &Context,
+    db: &mut Db,
+    id: &ConversationId,
+) -> Result<Vec<Continuation>> {
+    let sql = "SELECT id FROM conversation WHERE linked_id = $1 AND is_forward = 0 ORDER BY id DESC LIMIT 20";
+    let mut all = Vec::new();
+    for id in db.all::<ConversationId>(sql, args![id]).await? {
+        let found = match Conversation::find(cx, db, &id).await {
+            // This instance lacks the key of minors.
+            Err(error) if error.is::<Refusal>() => None,
+            found => found?,
+        };
+        let readable = found.filter(|it| it.is_readable(cx));
+        all.extend(readable.map(|it| Continuation { id, number: it.number }));
+    }
+    Ok(all)
+}
+
+#[derive(Serialize, JsonSchema)]
 #[schemars(rename = "Transcript")]
 pub(super) struct ConversationFile {
     conversation: ConversationView,
@@ -32,6 +59,9 @@ pub(super) struct ConversationFile {
     cases: Vec<cases::CaseSummary>,
     /// Only of an e-mail conversation.
     mail: Option<MailView>,
+    /// The newest 20 that the caller may read of the conversations that answer this one: a participant's own,
+    /// or the e-mail after a chat.
+    continuations: Vec<Continuation>,
 }
 
 pub(super) async fn read(
@@ -62,6 +92,7 @@ pub(super) async fn read(
         mail: mail::view(&cx, &mut db, &conversation, channel.as_deref()).await?,
         reply_until: channel.as_ref().and_then(|channel| conversation.window_end(channel, false)),
         templates: templates.into_iter().map(Into::into).collect(),
+        continuations: find_continuations(&cx, &mut db, &id).await?,
         cases: cases::of_conversation(&cx, &mut db, &id).await?,
     })
 }

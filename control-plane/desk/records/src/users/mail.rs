@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
+use desk_platform::access::create_mailed_link;
 use desk_platform::access::users::User;
-use desk_platform::access::{MAIL_ID_PREFIX, create_mailed_link};
 use desk_platform::error::{conflict, not_found, read_email};
 use desk_platform::health::Level;
 use desk_platform::http::limits::{Admission, Rate, throttled};
@@ -15,13 +15,11 @@ use desk_platform::maintenance::restored_at;
 use desk_platform::roles::Scope;
 use desk_platform::security::Security;
 use desk_platform::settings::Section as _;
-use desk_platform::store::Db;
 use desk_platform::{App, Desk, MINUTE, Timestamp, audit, new_id, now};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::conversations::channel::{self, Channel};
-use crate::conversations::outbound::send_notice;
+use crate::outbox::{Purpose, UserMail, find_channel_for, queue_for_user};
 
 const INVITATION_LIFETIME: Duration = Duration::from_hours(72);
 const RESET_LIFETIME: Duration = Duration::from_mins(30);
@@ -51,13 +49,6 @@ fn routes(api: &mut Api) {
     );
 }
 
-async fn find_channel(desk: &Desk, db: &mut Db) -> Result<Channel> {
-    let name = Security::load(db).await?.mail_channel;
-    let channel = Channel::find(desk, db, &name).await?.filter(|it| it.kind == channel::EMAIL);
-    let fix = "set mail_channel in Settings, Security";
-    channel.ok_or_else(|| conflict("NO_MAIL_CHANNEL", "no e-mail channel sends login links", fix))
-}
-
 fn can_use_link(user: &User) -> bool {
     !user.rights.is_disabled && !user.uses_sso
 }
@@ -73,7 +64,7 @@ async fn invite(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
             "choose another"
         )
     );
-    find_channel(&cx, &mut db).await?;
+    find_channel_for(&cx, &mut db, Purpose::Invitation).await?;
     let job = SendLink { email: user.email, is_invitation: true, since: now() };
     jobs::add(&cx, &mut db, &job, None).await?;
     cx.commit(db, "user.invite", &id).await
@@ -92,7 +83,7 @@ async fn reset(cx: Context, _: NoParams, Reset { email }: Reset) -> Result<Done>
     limiter.take(cx.client_address.clone(), RESETS_OF_CLIENT)?;
     ensure!(!jobs::is_full(&cx), throttled("login"));
     let mut db = cx.store.write().await?;
-    find_channel(&cx, &mut db).await?;
+    find_channel_for(&cx, &mut db, Purpose::Reset).await?;
     if limiter.take(cx.keys.hash("reset", &email), RESETS_OF_USER).is_ok() {
         jobs::add(&cx, &mut db, &SendLink { email, is_invitation: false, since: now() }, None)
             .await?;
@@ -109,9 +100,12 @@ struct SendLink {
 }
 
 impl SendLink {
-    /// Returns the subject and the text.
-    fn write(&self, link: &str) -> (&'static str, String) {
-        match self.is_invitation {
+    const fn purpose(&self) -> Purpose {
+        if self.is_invitation { Purpose::Invitation } else { Purpose::Reset }
+    }
+
+    fn write(&self, link: &str) -> UserMail {
+        let (subject, text) = match self.is_invitation {
             true => (
                 "Your invitation to Voxmesh Desk",
                 format!(
@@ -125,7 +119,8 @@ impl SendLink {
                     "Open this link within 30 minutes to set a new password:\n\n{link}\n\nIf you have not asked for it, ignore this e-mail. Your password stays as it is."
                 ),
             ),
-        }
+        };
+        UserMail { purpose: self.purpose(), subject: subject.to_owned(), text, file: None }
     }
 }
 
@@ -146,13 +141,13 @@ impl Job for SendLink {
         else {
             return Ok(());
         };
-        let channel = find_channel(desk, &mut db).await?;
-        let id = format!("{MAIL_ID_PREFIX}{}", new_id());
-        let link = create_mailed_link(desk, &mut db, &user.id, &id, lifetime).await?;
+        let id = new_id();
+        let mail_id = self.purpose().mail_id(&id);
+        let link = create_mailed_link(desk, &mut db, &user.id, &mail_id, lifetime).await?;
         audit::add(&mut db, "desk", "user.link", &user.id).await?;
-        db.commit().await?;
-        let (subject, text) = self.write(&link);
-        send_notice(desk, &channel, &id, &user.email, subject, &text).await
+        // The link must still work when the last attempt delivers it.
+        queue_for_user(desk, &mut db, &user, id, self.write(&link), lifetime / 3).await?;
+        db.commit().await
     }
 }
 
@@ -161,5 +156,6 @@ async fn check(desk: &Desk) -> Result<String> {
     if Security::load(&mut db).await?.mail_channel.is_empty() {
         return Ok("no invitations or password resets are sent".to_owned());
     }
-    Ok(format!("the channel {} sends it", find_channel(desk, &mut db).await?.name))
+    let channel = find_channel_for(desk, &mut db, Purpose::Invitation).await?;
+    Ok(format!("the channel {} sends it", channel.name))
 }

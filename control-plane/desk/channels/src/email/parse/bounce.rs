@@ -1,9 +1,10 @@
 //! Reads a server's report about one of our mails: a DSN of RFC 3464, or the plain text of qmail, Exim and others.
 
 use desk_platform::words::excerpt;
-use desk_records::conversations::channel::{Receipt, Target};
-use desk_records::conversations::message::Status;
-use desk_records::conversations::outbound::strip_notice_prefix;
+use desk_records::conversations::channel::Target;
+use desk_records::conversations::mail::delivery::Failure;
+use desk_records::conversations::mail::headers::RECIPIENTS_MAX;
+use desk_records::outbox::{Bounce, strip_user_prefix};
 use mail_parser::{Message, MessageParser};
 
 use super::{Mail, ids, part};
@@ -25,7 +26,7 @@ const COPY_FIELDS: [&str; 6] =
 fn own_target(mail: &Mail, id: &str) -> Option<Target> {
     let (id, domain) = id.split_once('@')?;
     let own_domain = url::quirks::domain_to_ascii(mail.policy.own.rsplit('@').next()?);
-    let uuid = strip_notice_prefix(id).unwrap_or(id);
+    let uuid = strip_user_prefix(id).unwrap_or(id);
     let is_own = own_domain.eq_ignore_ascii_case(domain) && uuid::Uuid::try_parse(uuid).is_ok();
     is_own.then(|| Target::Own(id.to_owned()))
 }
@@ -56,18 +57,54 @@ fn split_text(text: &str) -> (&str, &str) {
     text.split_at(lines.map(str::len).sum())
 }
 
-/// Returns why it has failed, or nothing for a delay or a success.
-fn read_status(status: &str) -> Option<String> {
+fn describe(reason: &str) -> String {
+    format!("it has bounced: {}", excerpt(reason, 300))
+}
+
+/// Takes every address in `text` for a recipient, except in the lines that repeat our header.
+fn read_failure(text: &str, reason: &str) -> Failure {
+    let is_header = |line: &&str| {
+        let name = line.split_once(':').map(|(name, _)| name.trim().to_lowercase());
+        matches!(name.as_deref(), Some("to" | "cc"))
+    };
+    let is_separator = |c: char| c.is_whitespace() || "<>()[],;:\"".contains(c);
+    let words = text.lines().filter(|line| !is_header(line)).flat_map(|it| it.split(is_separator));
+    let addresses = words.filter(|word| word.contains('@')).map(|it| it.trim_matches(['.', '\'']));
+    let addresses = addresses.take(2 * RECIPIENTS_MAX).map(str::to_owned).collect();
+    Failure { addresses, problem: describe(reason) }
+}
+
+/// Returns none for a delay or a success.
+fn read_status(status: &str) -> Vec<Failure> {
     let status = status.replace("\r\n", "\n").replace("\n ", " ").replace("\n\t", " ");
     // Each recipient has a paragraph.
-    status.split("\n\n").find_map(|recipient| {
+    let failures = status.split("\n\n").filter_map(|recipient| {
         let field = |name: &str| {
             let mut fields = recipient.lines().filter_map(|line| line.split_once(':'));
             fields.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
         };
         let reason = field("Diagnostic-Code").or(field("Status")).unwrap_or_default();
-        field("Action")?.eq_ignore_ascii_case("failed").then(|| reason.to_owned())
-    })
+        // After an alias, the final one may be another of our recipients, who has got their own copy.
+        let address = field("Original-Recipient").or(field("Final-Recipient")).unwrap_or_default();
+        field("Action")?.eq_ignore_ascii_case("failed").then(|| read_failure(address, reason))
+    });
+    failures.take(RECIPIENTS_MAX).collect()
+}
+
+/// Returns the recipients of a report in plain text, which has failed for `reason`.
+fn read_paragraphs(message: &Message<'_>, words: &str, reason: &str) -> Vec<Failure> {
+    if let Some(addresses) = header(message, "X-Failed-Recipients") {
+        return vec![read_failure(addresses, reason)];
+    }
+    let words = words.replace("\r\n", "\n");
+    let paragraphs = words.split("\n\n").filter(|paragraph| paragraph.contains('@'));
+    let mut failures =
+        Vec::from_iter(paragraphs.take(RECIPIENTS_MAX).map(|it| read_failure(it, it)));
+    // The last paragraph with an address may leave its reason to those that follow.
+    if let Some(last) = failures.last_mut() {
+        last.problem = describe(reason);
+    }
+    failures
 }
 
 fn read_words(subject: &str, words: &str) -> Option<String> {
@@ -98,7 +135,7 @@ fn is_from_server(message: &Message<'_>) -> bool {
 }
 
 /// `text` is what the mail shows.
-pub(super) fn read(mail: &Mail, message: &Message<'_>, text: &str) -> Option<Receipt> {
+pub(super) fn read(mail: &Mail, message: &Message<'_>, text: &str) -> Option<Bounce> {
     let status = message.parts.iter().find(|it| part::media_type(it).ends_with("delivery-status"));
     let is_report = part::media_type(message.root_part()) == "multipart/report";
     if !(is_from_server(message) || (is_report && status.is_some())) {
@@ -113,13 +150,13 @@ pub(super) fn read(mail: &Mail, message: &Message<'_>, text: &str) -> Option<Rec
     let target = attached
         .or_else(|| read_copy(mail, format!("{copy}\n\n").as_bytes()))
         .or_else(|| read_target(mail, ids(message.in_reply_to()).last()?, message))?;
-    let reason = match status {
-        Some(status) => read_status(&String::from_utf8_lossy(status.contents())),
-        None => read_words(message.subject().unwrap_or_default(), words),
-    };
-    Some(Receipt {
-        target,
-        status: if reason.is_some() { Status::Failed } else { Status::Sent },
-        problem: reason.map(|reason| format!("it has bounced: {}", excerpt(&reason, 300))),
-    })
+    if let Some(status) = status {
+        let failures = read_status(&String::from_utf8_lossy(status.contents()));
+        let problem = failures.first().map(|it| it.problem.clone());
+        return Some(Bounce { target, problem, failures });
+    }
+    let reason = read_words(message.subject().unwrap_or_default(), words);
+    let failures = reason.as_ref().map(|reason| read_paragraphs(message, words, reason));
+    let problem = reason.as_deref().map(describe);
+    Some(Bounce { target, problem, failures: failures.unwrap_or_default() })
 }

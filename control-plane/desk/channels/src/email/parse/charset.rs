@@ -3,13 +3,13 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
-use encoding_rs::{Encoding, ISO_2022_JP, UTF_8, WINDOWS_1252};
+use encoding_rs::{Encoding, ISO_2022_JP, REPLACEMENT, UTF_8, WINDOWS_1252};
 use mail_parser::decoders::base64::base64_decode;
 use mail_parser::decoders::charsets::map::charset_decoder;
 use mail_parser::decoders::quoted_printable::quoted_printable_decode;
 use mail_parser::{Header, HeaderValue, Message, MessageParser, MessagePart, PartType};
 
-use super::part;
+use super::{part, seven_bit};
 use crate::email::addresses::first_author;
 
 const SAMPLE_BYTES: usize = 32 << 10;
@@ -97,6 +97,9 @@ enum Reading {
 fn choose(part: &MessagePart<'_>, bytes: &[u8]) -> Reading {
     let label = part::parameter(part, "charset").to_lowercase();
     let is_garbled = part.text_contents().is_some_and(|text| text.contains('\u{fffd}'));
+    if let Some(text) = seven_bit::decode(&label, bytes).filter(|_| !bytes.is_empty()) {
+        return Reading::Decoded(text);
+    }
     if let Some(decode) = standard_name(&label).and_then(|name| charset_decoder(name.as_bytes()))
         && !bytes.is_empty()
         && !is_jis(bytes)
@@ -107,7 +110,7 @@ fn choose(part: &MessagePart<'_>, bytes: &[u8]) -> Reading {
     match declared(part) {
         _ if is_jis(bytes) => Reading::Known(ISO_2022_JP),
         _ if bytes.is_ascii() => Reading::AsParsed,
-        Some(it) if it != UTF_8 && it != WINDOWS_1252 => Reading::AsParsed,
+        Some(it) if ![UTF_8, WINDOWS_1252, REPLACEMENT].contains(&it) => Reading::AsParsed,
         _ if str::from_utf8(bytes).is_ok() => Reading::Known(UTF_8),
         // As in browsers, ISO-8859-1 has the euro sign.
         Some(it) if it == WINDOWS_1252 => Reading::Known(it),
@@ -172,6 +175,10 @@ fn join_words(mut rest: &str) -> String {
             word.bytes.extend(next.bytes);
             word.rest = next.rest;
         }
+        if let Some(text) = seven_bit::decode(word.charset, &word.bytes) {
+            word.charset = "utf-8";
+            word.bytes = text.into();
+        }
         let charset = standard_name(word.charset).unwrap_or_else(|| word.charset.to_owned());
         joined += &format!("{before}=?{charset}?B?{}?=", STANDARD.encode(word.bytes));
         rest = word.rest;
@@ -204,7 +211,8 @@ fn repair_field(header: &mut Header<'_>, raw: &[u8], legacy: &'static Encoding) 
         Ok(_) => UTF_8,
         Err(_) => legacy,
     };
-    let mut field = join_words(decode(encoding, bytes).trim_end());
+    let text = seven_bit::decode("", bytes).unwrap_or_else(|| decode(encoding, bytes));
+    let mut field = join_words(text.trim_end());
     if matches!(header.value, HeaderValue::ContentType(_)) {
         field = join_sections(&field);
     }

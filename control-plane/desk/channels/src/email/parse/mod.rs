@@ -10,14 +10,16 @@ mod forward;
 mod html_text;
 mod part;
 mod plain;
+mod seven_bit;
 mod smime;
 mod tnef;
 
 use desk_platform::keys::hex;
 use desk_records::conversations::attachments::Attachment;
-use desk_records::conversations::channel::{Incoming, Receipt, Sender};
+use desk_records::conversations::channel::{Incoming, Sender};
 use desk_records::conversations::mail::headers::{Authentication, References};
 use desk_records::conversations::message::Content;
+use desk_records::outbox::Bounce;
 use mail_parser::{HeaderValue, Message, MessageParser};
 use sha2::{Digest as _, Sha256};
 
@@ -36,7 +38,7 @@ pub struct Mail {
     pub policy: Policy,
 }
 
-pub fn parse(mail: &Mail) -> Option<(Incoming, Option<Receipt>)> {
+pub fn parse(mail: &Mail) -> Option<(Incoming, Option<Bounce>)> {
     if !limits::is_parsable(&mail.raw) {
         let start = mail.raw.get(..limits::HEADER_BYTES_MAX).unwrap_or(&mail.raw);
         let mut incoming = read_message(mail, &mut MessageParser::default().parse_headers(start)?);
@@ -50,8 +52,8 @@ pub fn parse(mail: &Mail) -> Option<(Incoming, Option<Receipt>)> {
     Some((incoming, bounce))
 }
 
-/// Also returns a receipt if the mail reports that one of ours has bounced.
-pub async fn read(mail: Mail) -> (Incoming, Option<Receipt>) {
+/// Also returns the mail's report about one of ours, if it has one.
+pub async fn read(mail: Mail) -> (Incoming, Option<Bounce>) {
     let mail = std::sync::Arc::new(mail);
     let shared = mail.clone();
     // In a task of its own, a panic of the parser cannot stop the mailbox.

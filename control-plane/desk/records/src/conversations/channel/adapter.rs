@@ -11,6 +11,7 @@ use desk_platform::Timestamp;
 use desk_platform::access::users::User;
 use desk_platform::error::{Permanent, Retry};
 use desk_platform::health::Level;
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -214,6 +215,21 @@ pub struct Outgoing<'a> {
     pub content: &'a Content,
 }
 
+/// Why a mail server has not taken one recipient. The error has the markers of [`Adapter::send`].
+pub struct RecipientError {
+    pub address: String,
+    pub error: anyhow::Error,
+}
+
+/// Those to whom one attempt sends an e-mail.
+pub struct Envelope<'a> {
+    pub recipients: &'a [String],
+    /// Filled by the adapter.
+    pub refusals: Vec<RecipientError>,
+    /// Awaited just before the text goes out. Its error ends the attempt.
+    pub last_check: Option<BoxFuture<'a, Result<()>>>,
+}
+
 /// A request of the provider.
 pub struct Webhook {
     pub headers: HeaderMap,
@@ -293,6 +309,16 @@ pub trait Adapter: Any + Send + Sync {
 
     /// Returns the provider's id of the message.
     async fn send(&self, link: &Link<'_>, message: &Outgoing<'_>) -> Result<Option<String>>;
+
+    /// Sends an e-mail to some of its recipients. The result holds for those who are not among the refusals.
+    async fn send_to(
+        &self,
+        _link: &Link<'_>,
+        _message: &Outgoing<'_>,
+        _envelope: &mut Envelope<'_>,
+    ) -> Result<Option<String>> {
+        Err(refused("the channel sends no e-mail"))
+    }
 
     /// Returns the media type and the bytes of a remote attachment.
     async fn fetch(&self, link: &Link<'_>, source: &str) -> Result<(String, Bytes)> {

@@ -95,7 +95,7 @@ pub struct Channel {
 }
 
 /// Returns the `provider_id` of a message that was sent to a customer.
-pub(super) fn provider_hash(desk: &Desk, channel: &str, id: &str) -> String {
+pub(crate) fn provider_hash(desk: &Desk, channel: &str, id: &str) -> String {
     desk.keys.hash("outbound", &format!("{channel} {id}"))
 }
 

@@ -115,7 +115,11 @@ pub async fn erase_participant(
                     db.run("DELETE FROM message WHERE id = $1", args![&message.id]).await?;
                 continue;
             }
-            if message.content.mail.as_mut().is_some_and(|it| it.remove_recipients(is_erased)) {
+            let content = &mut message.content;
+            if content.mail.as_mut().is_some_and(|it| it.remove_recipients(is_erased)) {
+                for erased in content.deliveries.0.extract_if(.., |it| is_erased(&it.address)) {
+                    content.problem.take_if(|problem| Some(&*problem) == erased.problem.as_ref());
+                }
                 conversation.update(db, &message).await?;
             }
         }

@@ -107,6 +107,7 @@ pub(in crate::conversations) async fn place(
                 created.skip_queue();
             } else if let Some(original) = original {
                 Box::pin(created.continue_from(desk, db, original)).await?;
+                db.mark_changed(&original.id);
             }
             created
         }

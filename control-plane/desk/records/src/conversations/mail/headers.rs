@@ -1,5 +1,7 @@
 //! What an e-mail has besides its text and files.
 
+use std::collections::BTreeMap;
+
 use desk_platform::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -38,6 +40,9 @@ pub struct Headers {
     pub to: Vec<String>,
     pub cc: Vec<String>,
     pub bcc: Vec<String>,
+    /// The names that a received mail gives to those in `to` and `cc`, by address.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub names: BTreeMap<String, String>,
     /// Only of a received mail.
     pub authentication: Option<Authentication>,
     /// Its sender is not the conversation's customer.
@@ -95,6 +100,7 @@ impl Headers {
         for list in [&mut self.to, &mut self.cc, &mut self.bcc] {
             had_one |= list.extract_if(.., |address| is_removed(address)).count() > 0;
         }
+        self.names.retain(|address, _| !is_removed(address));
         had_one
     }
 

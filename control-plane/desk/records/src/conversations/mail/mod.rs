@@ -2,11 +2,13 @@
 //! may cause. Filing reveals nothing, because replies go to that address and not to a forger.
 
 pub(super) mod data;
+pub mod delivery;
 pub(super) mod filing;
 pub mod headers;
 mod participants;
-pub(super) mod reply;
+pub(crate) mod reply;
 pub(super) mod sender;
+mod status;
 
 use desk_platform::App;
 

@@ -202,7 +202,7 @@ pub(in crate::conversations) async fn prepare_reply(
 }
 
 /// Adds the quotation to a mail that is about to be sent, and returns its subject.
-pub(in crate::conversations) async fn complete(
+pub(crate) async fn complete(
     db: &mut Db,
     conversation: &Conversation,
     content: &mut Content,

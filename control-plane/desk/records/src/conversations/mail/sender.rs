@@ -44,6 +44,7 @@ fn take_original(incoming: &mut Incoming, Forward { from, subject, text, .. }: F
     headers.reply_to = None;
     headers.to.clear();
     headers.cc.clear();
+    headers.names.clear();
     headers.from = Some(from.clone());
     incoming.sender = Sender {
         email: Some(from.address.clone()),

@@ -1,9 +1,10 @@
 // One's own account.
 import { Button, Card, dialog, Properties, ThemeSwitch, useStore } from "ui";
-import { can, loadMe, me, request } from "../api";
+import { ONCE, useAction } from "ui/query";
+import { can, loadMe, me, request, useQuery } from "../api";
 import { Field, FormDialog } from "../form";
 import { t } from "../language";
-import { Page } from "../page";
+import { Failure, Page } from "../page";
 import { SavedStore } from "../saved";
 import { LanguageSwitch } from "./login";
 import { Sessions } from "./sessions";
@@ -67,6 +68,28 @@ const ShortcutSwitch = () => (
   </label>
 );
 
+function MailSwitch() {
+  const { data } = useQuery("GET /v1/notifications/settings", {}, ONCE);
+  const { run, error } = useAction();
+  const save = (by_mail: boolean) => request("PUT /v1/notifications/settings", {}, { by_mail });
+  return (
+    <>
+      {data && (
+        <label class="row check">
+          <input
+            type="checkbox"
+            name="by_mail"
+            defaultChecked={data.by_mail}
+            onChange={({ currentTarget }) => run(() => save(currentTarget.checked))}
+          />
+          {t("Send me an e-mail if they stay unread for ten minutes.")}
+        </label>
+      )}
+      <Failure error={error} />
+    </>
+  );
+}
+
 export function AccountPage({ onLogOut }: { onLogOut: () => void }) {
   const { user, tenant } = useStore(me) ?? {};
   if (!user) return null;
@@ -101,6 +124,7 @@ export function AccountPage({ onLogOut }: { onLogOut: () => void }) {
             [t("Skills")]: Object.keys(user.rights.skills).join(", "),
             [t("Language")]: <LanguageSwitch />,
             [t("Theme")]: <ThemeSwitch />,
+            [t("Notifications")]: can("contacts") && <MailSwitch />,
             [t("Keyboard shortcuts")]: can("conversations") && <ShortcutSwitch />,
             ...(user.uses_sso ? { [t("Login")]: t("Single sign-on") } : login),
           }}

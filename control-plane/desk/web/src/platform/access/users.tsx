@@ -3,6 +3,7 @@ import { Button, Card, type Columns, Command, Dialog, dialog, Status } from "ui"
 import { ONCE, useAction } from "ui/query";
 import { loadMe, request, type Schemas, useQuery } from "../api";
 import { Check, Field, FormDialog, openConfirmation, type Values } from "../form";
+import { nearMoment } from "../format";
 import { LANGUAGE_CODES, t } from "../language";
 import { ListTable } from "../list";
 import { Failure } from "../page";
@@ -259,8 +260,35 @@ function UserDialog({ user }: { user?: User }) {
   );
 }
 
+function Address({ user, failure }: { user: User; failure?: Schemas["MailFailure"] }) {
+  if (failure?.address !== user.email) return <>{user.email}</>;
+  const purposes: Record<Schemas["MailPurpose"], string> = {
+    invitation: t("Invitation"),
+    reset: t("Login link"),
+    notification: t("Notifications"),
+    report: t("Reports"),
+  };
+  const { status, purpose, problem, created_at } = failure;
+  const word = status === "unknown" ? t("Perhaps not sent") : t("Not delivered");
+  return (
+    <div class="long mail-failure">
+      {user.email}
+      <span class="row wrap small">
+        <Status tone={status === "failed" ? "danger" : "warn"} word={word} />
+        <span class="secondary">
+          {purposes[purpose]}, {nearMoment(created_at)}
+        </span>
+      </span>
+      <span class="small secondary" dir="auto">
+        {problem}
+      </span>
+    </div>
+  );
+}
+
 export function Users() {
   const query = useQuery("GET /v1/users", {});
+  const failures = useQuery("GET /v1/mail-failures", {}).data?.items;
   // The dialogs then have it at once.
   useCanMail();
   const login = (user: User) => {
@@ -271,7 +299,7 @@ export function Users() {
   };
   const columns: Columns<User> = {
     [t("Name")]: (user) => <b>{user.name}</b>,
-    [t("E-mail")]: (user) => user.email,
+    [t("E-mail")]: (user) => <Address user={user} failure={failures?.find(({ user_id }) => user_id === user.id)} />,
     [t("Roles")]: ({ rights }) => (
       <div class="long">{rights.roles.map((role) => roleNames()[role]).join(", ")}</div>
     ),

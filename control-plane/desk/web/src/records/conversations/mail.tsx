@@ -70,10 +70,15 @@ function Quotation({ text }: { text: string }) {
 function Envelope({ headers }: { headers: Headers }) {
   const names = fieldNames();
   const { from, via, reply_to, authentication } = headers;
+  const named = (address: string) =>
+    headers.names?.[address] ? `${headers.names[address]} <${address}>` : address;
   const entries: [string, string | null | undefined][] = [
     [t("Sender"), from?.address],
     [t("Sent through"), via],
-    ...FIELDS.map((field): [string, string] => [names[field], headers[field].join(", ")]),
+    ...FIELDS.map((field): [string, string] => [
+      names[field],
+      headers[field].map(named).join(", "),
+    ]),
   ];
   return (
     <>

@@ -1,0 +1,52 @@
+//! Applies a server's report to the recipients that it names.
+
+use anyhow::Result;
+use desk_platform::Desk;
+use desk_platform::store::{Db, args};
+
+use super::{Record, strip_user_prefix};
+use crate::conversations::channel::{Target, provider_hash};
+use crate::conversations::mail::delivery::Failure;
+use crate::conversations::message::Message;
+
+pub struct Bounce {
+    pub target: Target,
+    /// The first reason. A warning of a delay has none.
+    pub problem: Option<String>,
+    pub failures: Vec<Failure>,
+}
+
+async fn find_record(
+    desk: &Desk,
+    db: &mut Db,
+    channel: &str,
+    target: &Target,
+) -> Result<Option<Record>> {
+    let (column, value) = match target {
+        Target::Own(id) => match strip_user_prefix(id) {
+            Some(id) => return Ok(Some(Record::User(id.to_owned()))),
+            None => ("id", id.clone()),
+        },
+        Target::Provider(id) => ("provider_id", provider_hash(desk, channel, id)),
+        Target::Until { .. } => return Ok(None),
+    };
+    // A chat's reply may have been withdrawn since, and is then a note.
+    let sql = format!(
+        "SELECT m.id FROM message AS m JOIN conversation AS c ON c.id = m.conversation_id \
+         WHERE m.{column} = $2 AND m.kind <> 'inbound' AND (c.channel = $1 OR c.kind = 'chat')"
+    );
+    let id: String = db.one(&sql, args![channel, value]).await?.unwrap_or_default();
+    let found = Message::lock(desk, db, &id).await?;
+    Ok(found.map(|(_, it)| Record::Messages([vec![id], it.content.mailed_with].concat())))
+}
+
+/// `channel` has received it. Returns false if its mail is unknown.
+pub async fn apply_bounce(desk: &Desk, channel: &str, bounce: &Bounce) -> Result<bool> {
+    let mut db = desk.store.write().await?;
+    let record = find_record(desk, &mut db, channel, &bounce.target).await?;
+    if let Some((record, problem)) = record.as_ref().zip(bounce.problem.as_deref()) {
+        record.change(desk, &mut db, &|it| it.bounce(&bounce.failures, problem)).await?;
+    }
+    db.commit().await?;
+    Ok(record.is_some())
+}
