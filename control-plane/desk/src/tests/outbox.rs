@@ -134,7 +134,18 @@ async fn a_bounce_and_send_again_concern_only_their_recipient(site: Site) {
     }
     let plain = site.messages(&id, "outbound").await[1].take();
     assert_eq!(plain["problem"], format!("it has bounced: <{CUSTOMER}>: over quota"));
-    assert!(site.conversation(&id).await["waiting_since"].is_number());
+    let copy = site.messages(&id, "outbound").await[2]["id"].take();
+    site.api.ask(&format!("POST /v1/messages/{}/retry", copy.as_str().unwrap())).await.ok();
+    assert!(site.conversation(&id).await["waiting_since"].is_number(), "a copy is no answer");
+
+    let both =
+        format!("X-Failed-Recipients: {CUSTOMER}, {AUDIT}\n\n{CUSTOMER} and {AUDIT} are gone");
+    bounce(&site, &send_to_three(&site, &id).await, &both).await;
+    let audit = site.contact(json!({ "emails": [AUDIT] })).await;
+    site.api.ask(&format!("POST /v1/contacts/{audit}/erasure")).await.ok();
+    site.run_jobs(now() + MINUTE).await;
+    let remains = site.api.get(&path).await.to_string();
+    assert!(remains.contains("are gone") && !remains.contains(AUDIT), "{remains}");
 }
 
 async fn what_the_last_release_has_queued_is_attempted_once(site: Site) {
@@ -195,6 +206,15 @@ async fn a_chats_reply_is_mailed_neither_twice_nor_after_its_withdrawal(site: Si
     agent.ask(&format!("POST /v1/messages/{sent}/withdrawal")).await.ok();
     assert!(!connects().await, "a withdrawn reply was mailed");
     assert!(site.rows("job").await.iter().all(|job| job["kind"] != "chat_mail"));
+
+    let slip = agent.send(&line, json!({ "text": "Wrong" })).await.id();
+    agent.send(&line, json!({ "text": "Right" })).await.ok();
+    advance_clock(3 * MINUTE);
+    tokio::join!(site.run_jobs(now()), async {
+        let _connection = server.accept().await;
+        agent.ask(&format!("POST /v1/messages/{slip}/withdrawal")).await.ok();
+    });
+    assert!(connects().await, "the other reply of the mail was lost");
 }
 
 async fn a_failed_mail_shows_at_its_user(site: Site) {

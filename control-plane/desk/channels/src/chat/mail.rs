@@ -176,16 +176,16 @@ impl Job for MailReply {
         };
         match reply.content.deliveries.status() {
             None => {}
-            // It may have been seen or withdrawn since the last attempt.
-            Some(Status::Queued) => {
-                reply.content.deliveries = Deliveries::default();
-                conversation.update(&mut db, &reply).await?;
-                db.mark_changed(&conversation.id);
-            }
-            Some(Status::Sending) => {
+            Some(Status::Sending) if reply.kind == Kind::Outbound => {
                 let record = Record::Messages(vec![self.message]);
                 record.change(desk, &mut db, &Deliveries::interrupt).await?;
                 return db.commit().await;
+            }
+            // If it was seen or withdrawn, `prepare` leaves the other replies of its mail to their own jobs.
+            Some(Status::Queued | Status::Sending) => {
+                reply.content.deliveries = Deliveries::default();
+                conversation.update(&mut db, &reply).await?;
+                db.mark_changed(&conversation.id);
             }
             Some(_) => return Ok(()),
         }

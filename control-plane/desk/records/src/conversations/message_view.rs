@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::activity::Activity;
-use super::mail::delivery::Delivery;
+use super::mail::delivery::{Delivery, remove_addresses};
 use super::mail::headers::Headers;
 use super::message::{Edit, Event, Kind, Message, Source, Status, Translation, Withdrawal};
 use super::message_context::MessageContext;
@@ -142,9 +142,4 @@ impl MessageView {
         }
         view
     }
-}
-
-/// A mail server repeats the address that it refuses.
-fn remove_addresses(problem: &mut String) {
-    *problem = problem.split_inclusive(' ').filter(|word| !word.contains('@')).collect();
 }

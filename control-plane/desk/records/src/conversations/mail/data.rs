@@ -120,6 +120,9 @@ pub async fn erase_participant(
                 for erased in content.deliveries.0.extract_if(.., |it| is_erased(&it.address)) {
                     content.problem.take_if(|problem| Some(&*problem) == erased.problem.as_ref());
                 }
+                // One bounce may name several recipients.
+                let problems = content.deliveries.0.iter_mut().flat_map(|it| &mut it.problem);
+                problems.chain(&mut content.problem).for_each(super::delivery::remove_addresses);
                 conversation.update(db, &message).await?;
             }
         }

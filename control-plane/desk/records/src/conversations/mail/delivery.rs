@@ -38,6 +38,11 @@ pub struct Failure {
     pub problem: String,
 }
 
+/// A mail server repeats the addresses that it refuses, in any spelling.
+pub(crate) fn remove_addresses(problem: &mut String) {
+    *problem = problem.split_inclusive(' ').filter(|word| !word.contains('@')).collect();
+}
+
 fn is_same_address(a: &str, b: &str) -> bool {
     let split = |address: &str| {
         let (user, domain) = address.rsplit_once('@')?;
