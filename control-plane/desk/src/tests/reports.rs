@@ -23,12 +23,12 @@ on_both!(
     a_long_period_has_each_ticket_and_minute_once,
 );
 
-fn first_hour() -> String {
+pub(super) fn first_hour() -> String {
     format!("from={MONDAY}&to={}", MONDAY + HOUR)
 }
 
 /// Returns some of the first hour's figures, which must be the same before and after they are cached.
-async fn totals(site: &Site, names: &str) -> Value {
+pub(super) async fn totals(site: &Site, names: &str) -> Value {
     let path = format!("/v1/report?{}", first_hour());
     let report = site.api.get(&path).await;
     maintenance::run_once(&site.desk, now()).await.unwrap();
@@ -76,12 +76,18 @@ async fn the_figures_are_those_of_the_definitions(site: Site) {
         receive_interval(&site, from, to, status, busy).await;
     }
     let period = first_hour();
-    let expected = json!({
+    let mut expected = json!({
         "offered": 5, "answered": 2, "abandoned": 2, "short_abandoned": 1, "service_level": 0.25,
         "abandon_rate": 0.25, "answer_time_s": 30.0, "handle_time_s": 85.0, "occupancy": 0.25,
         "surveys": 2, "csat": 0.5, "repeat_contacts": 1, "callbacks": 0, "outbound": 0,
         "callers": 5, "transfers": 0, "timed_out": 1, "full": 0, "left": 0, "redirected": 0, "errors": 0,
         "lost": 0, "closed": 1, "outbound_unanswered": 0, "missed_offers": 0, "declined_offers": 0,
+        "in_time": 1, "counted": 4, "warm_transfers": 0,
+        "first_contacts": 1, "first_contacts_resolved": 0, "first_contact_resolution": 0.0,
+    });
+    expected["calls"] = json!({
+        "total": 6, "answered": 2, "abandoned": 1, "short_abandoned": 1, "callback": 0, "timeout": 1, "full": 0, "left": 0,
+        "voicemail": 0, "forwarded": 0, "closed": 1, "menu": 0, "bot": 0, "screened": 0, "failed": 0, "lost": 0,
     });
     for (group, rows) in
         [("quarter", 1), ("hour", 1), ("day", 1), ("queue", 1), ("agent", 3), ("disposition", 2)]
@@ -96,6 +102,8 @@ async fn the_figures_are_those_of_the_definitions(site: Site) {
     for (filter, count) in [
         ("", 5),
         ("result=abandoned", 2),
+        ("result=short_abandoned", 1),
+        ("result=long_abandoned", 1),
         ("agent=bert", 1),
         ("disposition=Sale", 2),
         ("queue='", 0),
@@ -201,13 +209,17 @@ async fn every_result_has_a_figure_and_after_hours_callers_are_listed(site: Site
     let lost = site.api.items(&format!("/v1/tickets?{}&result=lost", first_hour())).await;
     assert_eq!(Vec::from_iter(lost.iter().map(|it| &it["result"])), ["unheard_of", "lost"]);
 
-    let report = site.api.get(&format!("/v1/report?{}", first_hour())).await;
+    let mut total = site.api.get(&format!("/v1/report?{}", first_hour())).await["total"].take();
+    let Some(Value::Object(calls)) = total.as_object_mut().unwrap().remove("calls") else {
+        panic!()
+    };
+    calls.into_iter().for_each(|(name, count)| total[format!("calls_{name}")] = count);
     let text = site.api.ask(&format!("GET /v1/report.csv?{}", first_hour())).await.text();
     let [head, row] = Vec::from_iter(text.lines())[..] else { panic!("{text}") };
     let cells = head.split(',').zip(row.split(',')).skip(1);
     let exported =
         cells.map(|(name, cell)| (name, serde_json::from_str(cell).unwrap_or(Value::Null)));
-    assert_eq!(Value::from_iter(exported), report["total"]);
+    assert_eq!(Value::from_iter(exported), total);
 }
 
 async fn missed_and_declined_offers_count_for_their_agent(site: Site) {

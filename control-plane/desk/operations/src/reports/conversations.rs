@@ -8,6 +8,7 @@ use desk_platform::{Timestamp, now};
 
 use super::Selection;
 use super::figures::{DurationSums, FirstResponseSums};
+use super::first_contact;
 use super::source::{CONVERSATION_HANDLE_MS, Source};
 use super::sums::{Totals, key};
 
@@ -58,11 +59,15 @@ impl Totals {
         part: &Range<Timestamp>,
     ) -> Result<()> {
         let (condition, args) = selection.condition(source, part);
+        let first_contact = match source {
+            Source::Resolutions => first_contact::of_resolution(),
+            _ => "CAST(0 AS BIGINT)".to_owned(),
+        };
         let sql = format!(
-            "SELECT {} AS key, {} AS seconds, \
+            "SELECT {} AS key, {first_contact} AS first_contact, {} AS seconds, \
              COUNT(*) FILTER (WHERE t.reopenings > 0) AS reopened, COUNT(t.score) AS surveys, \
              COUNT(*) FILTER (WHERE t.score >= 4) AS satisfied \
-             FROM {} WHERE {condition} AND t.result IN ('answered', 'resolved') GROUP BY 1",
+             FROM {} WHERE {condition} AND t.result IN ('answered', 'resolved') GROUP BY 1, 2",
             key(selection.group, source),
             list_seconds(selection.hours.duration_ms()),
             source.table()

@@ -5,18 +5,20 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use axum::body::Body;
-use desk_platform::Timestamp;
 use desk_platform::access::users::User;
 use desk_platform::http::{Context, Download, Empty};
+use desk_platform::{Desk, Timestamp};
 use futures_util::{StreamExt as _, stream};
 use jiff::tz::TimeZone;
+use serde_json::{Number, Value};
 
+use super::calls::CallCounts;
 use super::figures::{Figures, TextFigures};
 use super::tickets::{self, TicketRow};
 use super::{Group, ReportRow, Selection, build};
 
 const BATCH: i64 = 500;
-const TICKET_COLUMNS: &str = "ticket call_id contact entered_at queue result ended_by agent wait_ms talk_ms hold_ms wrap_ms disposition score direction conversation_id";
+const TICKET_COLUMNS: &str = "ticket call_id contact entered_at queue result ended_by agent wait_ms talk_ms hold_ms wrap_ms disposition score direction conversation_id call_result is_warm_transfer";
 
 fn line(cells: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let cell = |text: &str| {
@@ -44,48 +46,78 @@ fn download(name: &str, body: Body) -> Download {
     Download::new("text/csv; charset=utf-8", body).named(format!("{name}.csv"))
 }
 
-async fn user_names(cx: &Context) -> Result<BTreeMap<String, String>> {
-    Ok(User::all(&mut cx.store.read().await?)
+async fn user_names(desk: &Desk) -> Result<BTreeMap<String, String>> {
+    Ok(User::all(&mut desk.store.read().await?)
         .await?
         .into_iter()
         .map(|user| (user.id.to_string(), user.name))
         .collect())
 }
 
-pub(super) async fn report(cx: Context, selection: Selection, _: Empty) -> Result<Download> {
-    let report = build(&cx, &selection).await?;
-    let zone = selection.zone()?;
-    let names = match selection.group {
-        Group::Agent => user_names(&cx).await?,
-        Group::Label => {
-            BTreeMap::from_iter(cx.store.all("SELECT id, name FROM label", Vec::new()).await?)
-        }
-        _ => BTreeMap::new(),
-    };
-    let heading = match selection.group {
+const fn heading(group: Group) -> &'static str {
+    match group {
         Group::Queue => "queue",
         Group::Agent => "agent",
         Group::Disposition => "disposition",
         Group::Channel => "channel",
         Group::Label => "label",
         _ => "from",
-    };
-    let mut columns = Vec::from_iter(Figures::COLUMNS.split(' '));
-    if selection.has_conversations() {
-        columns.extend(TextFigures::COLUMNS.split(' '));
     }
-    let head = format!("\u{feff}{}", line([&heading].into_iter().chain(&columns)));
+}
+
+fn columns(selection: &Selection) -> Vec<String> {
+    let names = |list: &'static str| list.split(' ').map(str::to_owned);
+    let mut columns = Vec::from_iter(names(Figures::COLUMNS));
+    if selection.has_conversations() {
+        columns.extend(names(TextFigures::COLUMNS).chain(names(Figures::LATER_COLUMNS)));
+    } else {
+        let of_calls = names("total").chain(names(CallCounts::RESULTS));
+        columns
+            .extend(names(Figures::LATER_COLUMNS).chain(of_calls.map(|it| format!("calls_{it}"))));
+    }
+    columns
+}
+
+/// Returns the figure of a column from the JSON of [`Figures`].
+pub(super) fn find_figure<'a>(figures: &'a Value, column: &str) -> Option<&'a Number> {
+    let found = match column.strip_prefix("calls_") {
+        Some(result) => figures.get("calls")?.get(result),
+        None => figures.get(column).or_else(|| figures.get("text")?.get(column)),
+    };
+    found?.as_number()
+}
+
+pub(super) async fn write_lines(
+    desk: &Desk,
+    selection: &Selection,
+    rows: Vec<ReportRow>,
+) -> Result<impl Iterator<Item = Result<String>> + Send + use<>> {
+    let zone = selection.zone()?;
+    let names = match selection.group {
+        Group::Agent => user_names(desk).await?,
+        Group::Label => {
+            BTreeMap::from_iter(desk.store.all("SELECT id, name FROM label", Vec::new()).await?)
+        }
+        _ => BTreeMap::new(),
+    };
+    let columns = columns(selection);
+    let headings = [heading(selection.group)].into_iter().chain(columns.iter().map(String::as_str));
+    let head = format!("\u{feff}{}", line(headings));
     let write = move |row: ReportRow| {
         let name = names.get(&row.key);
         let key = row.from.map(|from| local_time(from, &zone)).or(name.cloned()).unwrap_or(row.key);
         let figures = serde_json::to_value(&row.figures)?;
-        let find = |name: &str| figures.get(name).or_else(|| figures.get("text")?.get(name));
-        let cell = |name: &str| find(name)?.as_number().map(ToString::to_string);
+        let cell = |name: &str| find_figure(&figures, name).map(ToString::to_string);
         let cells = columns.iter().map(|name| cell(name).unwrap_or_default());
         anyhow::Ok(line([key].into_iter().chain(cells)))
     };
-    cx.audit("report.export", heading).await?;
-    let lines = std::iter::once(Ok(head)).chain(report.rows.into_iter().map(write));
+    Ok(std::iter::once(Ok(head)).chain(rows.into_iter().map(write)))
+}
+
+pub(super) async fn report(cx: Context, selection: Selection, _: Empty) -> Result<Download> {
+    let report = build(&cx, &selection).await?;
+    let lines = write_lines(&cx, &selection, report.rows).await?;
+    cx.audit("report.export", heading(selection.group)).await?;
     Ok(download("report", Body::from_stream(stream::iter(lines))))
 }
 
@@ -114,7 +146,8 @@ impl TicketExport {
             .map(|ms| ms.to_string());
         let outcome = [text(&ticket.disposition), text(&row.score.map(|score| score.to_string()))];
         let conversation = row.conversation_id.as_deref().unwrap_or_default().to_owned();
-        let last = [row.direction.clone(), conversation];
+        let is_warm_transfer = u8::from(ticket.is_warm_transfer).to_string();
+        let last = [row.direction.clone(), conversation, text(&row.call_result), is_warm_transfer];
         line(start.into_iter().chain(end).chain(times).chain(outcome).chain(last))
     }
 
@@ -134,6 +167,7 @@ impl TicketExport {
 
 pub(super) async fn tickets(cx: Context, selection: Selection, _: Empty) -> Result<Download> {
     selection.period()?;
+    selection.call_condition("")?;
     let export = Arc::new(TicketExport {
         zone: selection.zone()?,
         names: user_names(&cx).await?,

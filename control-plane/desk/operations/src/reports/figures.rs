@@ -6,6 +6,9 @@ use std::num::ParseIntError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::calls::CallCounts;
+use super::first_contact::RESOLVED;
+
 /// The condition that the ticket `t` has a result that [`Sums::add_tickets`] counts as `lost`.
 pub(super) const IS_LOST: &str = "(t.result = 'lost' OR (t.kind = 'inbound' AND t.result NOT IN \
     ('answered', 'abandoned', 'callback', 'timeout', 'full', 'left', 'redirected', 'error', 'closed')))";
@@ -14,8 +17,10 @@ pub(super) const IS_LOST: &str = "(t.result = 'lost' OR (t.kind = 'inbound' AND 
 #[derive(Deserialize)]
 pub(super) struct TicketSums {
     pub(super) key: String,
-    /// The result of an inbound ticket, or else `outbound` or `outbound_unanswered`.
+    /// The result of an inbound ticket, or else `warm_transfer`, `outbound` or `outbound_unanswered`.
     outcome: String,
+    /// Empty if no incoming call counts with these tickets.
+    call_result: String,
     tickets: i64,
     firsts: i64,
     transfers: i64,
@@ -26,6 +31,8 @@ pub(super) struct TicketSums {
     surveys: i64,
     satisfied: i64,
     repeats: i64,
+    first_contacts: i64,
+    first_contacts_resolved: i64,
 }
 
 /// The sums of the first responses that have one key and one result.
@@ -60,6 +67,7 @@ impl TryFrom<String> for Seconds {
 #[derive(Deserialize)]
 pub(super) struct DurationSums {
     pub(super) key: String,
+    first_contact: u8,
     seconds: Seconds,
     reopened: i64,
     surveys: i64,
@@ -150,20 +158,23 @@ impl TextSums {
     }
 }
 
-fn ratio(part: i64, whole: i64) -> Option<f64> {
+pub(crate) fn ratio(part: i64, whole: i64) -> Option<f64> {
     (whole > 0).then(|| (part as f64 / whole as f64 * 1e4).round() / 1e4)
 }
 
 #[derive(Clone, Default, Serialize, JsonSchema)]
 pub(super) struct Counts {
-    /// Inbound tickets: the sum of `answered`, `abandoned`, `callbacks`, `timed_out`, `full`, `left`, `redirected`, `errors` and `lost`.
+    /// Waits in a queue: the sum of `answered`, `abandoned`, `callbacks`, `timed_out`, `full`, `left`, `redirected`, `errors` and `lost`.
     /// A conversation counts once, and adds `text.waiting` and `text.no_reply` to this sum.
     offered: i64,
     /// The offered tickets that are the first of their call.
     callers: i64,
-    /// The offered tickets that ended with a transfer, or the conversations that another agent has gone on with.
+    /// The inbound tickets that ended with a transfer, or the conversations that another agent has gone on with.
     transfers: i64,
-    pub(super) answered: i64,
+    /// Offered tickets. A warm transfer does not add one.
+    answered: i64,
+    /// Calls that an agent or a supervisor has taken over from a colleague. They count for the handle time.
+    warm_transfers: i64,
     /// Including the short ones, of at most 5 s.
     abandoned: i64,
     short_abandoned: i64,
@@ -189,11 +200,17 @@ pub(super) struct Counts {
     missed_offers: i64,
     /// For calls, it includes the offers that the router has withdrawn.
     declined_offers: i64,
+    /// Answered calls, or resolved conversations with a reply, of customers who had no answered call and began no
+    /// conversation in the seven days before.
+    first_contacts: i64,
+    /// Those that were not reopened, and after which the customer has not called or written within seven days.
+    first_contacts_resolved: i64,
 }
 
 #[derive(Default)]
 pub(super) struct Sums {
     counts: Counts,
+    pub(super) calls: CallCounts,
     text: TextSums,
     pub(super) in_target: i64,
     wait_ms: i64,
@@ -210,6 +227,11 @@ pub(super) struct Sums {
 pub(super) struct Figures {
     #[serde(flatten)]
     pub(super) counts: Counts,
+    /// The service level is `in_time` divided by `counted`.
+    in_time: i64,
+    /// Also the divisor of the abandon rate. It leaves out short abandons, call-backs, and conversations that have
+    /// no reply but are not late.
+    counted: i64,
     pub(super) service_level: Option<f64>,
     abandon_rate: Option<f64>,
     answer_time_s: Option<f64>,
@@ -217,6 +239,11 @@ pub(super) struct Figures {
     occupancy: Option<f64>,
     /// The share of the answers that are 4 or 5.
     csat: Option<f64>,
+    /// The share of `first_contacts` that are resolved. It can fall until seven days after the period.
+    first_contact_resolution: Option<f64>,
+    /// Absent for conversations.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    calls: Option<CallCounts>,
     /// Absent for calls.
     #[serde(skip_serializing_if = "Option::is_none")]
     text: Option<TextFigures>,
@@ -227,24 +254,36 @@ impl Figures {
     pub(super) const COLUMNS: &str = "offered answered abandoned short_abandoned service_level abandon_rate \
         answer_time_s handle_time_s occupancy surveys csat repeat_contacts callbacks outbound callers transfers \
         timed_out full left redirected errors lost closed outbound_unanswered missed_offers declined_offers";
+    /// They follow those of [`TextFigures`].
+    pub(super) const LATER_COLUMNS: &str = "in_time counted warm_transfers first_contacts \
+        first_contacts_resolved first_contact_resolution";
 }
 
 impl Sums {
     pub(super) fn add_tickets(&mut self, sums: &TicketSums) {
+        self.calls.add(&sums.call_result, sums.tickets);
         let counts = &mut self.counts;
+        if matches!(sums.outcome.as_str(), "answered" | "warm_transfer") {
+            self.handled += sums.tickets;
+            self.handle_ms += sums.handle_ms;
+            self.satisfied += sums.satisfied;
+            counts.surveys += sums.surveys;
+            counts.repeat_contacts += sums.repeats;
+            counts.first_contacts += sums.first_contacts;
+            counts.first_contacts_resolved += sums.first_contacts_resolved;
+        }
         let count = match sums.outcome.as_str() {
             // A transfer does not place a second call.
             "outbound" => return counts.outbound += sums.firsts,
             "outbound_unanswered" => return counts.outbound_unanswered += sums.firsts,
             "closed" => return counts.closed += sums.tickets,
+            "warm_transfer" => {
+                counts.transfers += sums.transfers;
+                return counts.warm_transfers += sums.tickets;
+            }
             "answered" => {
                 self.in_target += sums.in_target;
                 self.wait_ms += sums.wait_ms;
-                self.handled += sums.tickets;
-                self.handle_ms += sums.handle_ms;
-                self.satisfied += sums.satisfied;
-                counts.surveys += sums.surveys;
-                counts.repeat_contacts += sums.repeats;
                 &mut counts.answered
             }
             "abandoned" => {
@@ -296,6 +335,10 @@ impl Sums {
     pub(super) fn add_resolutions(&mut self, sums: &DurationSums) {
         self.text.resolution.add(&sums.seconds);
         self.text.reopened += sums.reopened;
+        let count = sums.seconds.0.len() as i64;
+        self.counts.first_contacts += if sums.first_contact > 0 { count } else { 0 };
+        self.counts.first_contacts_resolved +=
+            if sums.first_contact == RESOLVED { count } else { 0 };
         self.counts.surveys += sums.surveys;
         self.satisfied += sums.satisfied;
     }
@@ -318,6 +361,8 @@ impl Sums {
         self.text.resolution = other.text.resolution;
         self.text.reopened = other.text.reopened;
         self.counts.surveys += other.counts.surveys;
+        self.counts.first_contacts += other.counts.first_contacts;
+        self.counts.first_contacts_resolved += other.counts.first_contacts_resolved;
         self.satisfied += other.satisfied;
     }
 
@@ -331,8 +376,13 @@ impl Sums {
         self.text.resolution.count()
     }
 
+    /// Returns how often an agent has talked with a caller.
+    pub(super) const fn handled_calls(&self) -> i64 {
+        self.counts.answered + self.counts.warm_transfers
+    }
+
     pub(super) fn done(&self) -> i64 {
-        self.counts.answered + self.counts.outbound + self.resolved()
+        self.handled_calls() + self.counts.outbound + self.resolved()
     }
 
     pub(super) fn figures(&self, has_text: bool) -> Figures {
@@ -340,12 +390,16 @@ impl Sums {
         let counted = self.counted();
         Figures {
             counts: counts.clone(),
+            in_time: self.in_target,
+            counted,
             service_level: ratio(self.in_target, counted),
             abandon_rate: ratio(counts.abandoned - counts.short_abandoned, counted),
             answer_time_s: ratio(self.wait_ms, counts.answered * 1_000),
             handle_time_s: ratio(self.handle_ms, self.handled * 1_000),
             occupancy: ratio(self.busy_ms, self.staffed_ms),
             csat: ratio(self.satisfied, counts.surveys),
+            first_contact_resolution: ratio(counts.first_contacts_resolved, counts.first_contacts),
+            calls: (!has_text).then(|| self.calls.clone()),
             text: has_text.then(|| self.text.figures()),
         }
     }

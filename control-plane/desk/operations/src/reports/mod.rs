@@ -2,14 +2,17 @@
 //! A ticket counts in the interval in which it entered.
 
 mod cache;
+mod calls;
 mod conversations;
 mod export;
 mod figures;
+mod first_contact;
+pub mod saved;
 mod source;
 mod sums;
 mod text;
 mod tickets;
-mod today;
+pub(crate) mod today;
 
 use std::ops::Range;
 use std::time::Duration;
@@ -17,15 +20,19 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use desk_platform::error::invalid;
 use desk_platform::http::{Api, Context, Empty};
+use desk_platform::maintenance::Tick;
 use desk_platform::roles::Scope;
 use desk_platform::store::{Cell, args};
-use desk_platform::{App, DAY, Timestamp};
+use desk_platform::{App, DAY, Desk, Timestamp};
+use desk_records::timeline::IS_WARM_TRANSFER;
 use jiff::tz::TimeZone;
 use proto::centre::VOICE;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use self::cache::IS_OUTBOUND;
+use self::calls::{CallCounts, SHORT_ABANDON_MS};
+pub(crate) use self::figures::ratio;
 use self::figures::{Figures, IS_LOST};
 pub(crate) use self::source::offered;
 use self::source::{IS_OF_CONVERSATION, Source};
@@ -106,7 +113,10 @@ struct Selection {
     label: Option<String>,
     /// For lists of tickets only, such as `abandoned`. Those with `closed` are listed only if it is given.
     /// `lost` includes the results that desk does not know. `resolved` lists the conversations resolved in the period.
+    /// `short_abandoned` and `long_abandoned` divide `abandoned`. `answered` leaves out `warm_transfer`.
     result: Option<String>,
+    /// For lists of tickets only: each incoming call with this result once, or with any for `all`.
+    call_result: Option<String>,
     /// For lists of tickets only. Either leaves out consultations.
     direction: Option<Direction>,
     cursor: Option<String>,
@@ -140,6 +150,34 @@ impl Selection {
         matches!(self.channel.as_deref(), Some(TEXT | "chat" | "email"))
     }
 
+    /// Returns the condition on the SQL of a call's result, if the calls with a result are wanted.
+    fn call_condition(&self, result: &str) -> Result<Option<String>> {
+        let Some(wanted) = &self.call_result else { return Ok(None) };
+        let known = CallCounts::RESULTS.split(' ').find(|known| known == wanted);
+        let choices = CallCounts::RESULTS.replace(' ', ", ");
+        ensure!(
+            known.is_some() || wanted == "all",
+            invalid("call_result", format!("must be all, or one of {choices}"))
+        );
+        Ok(Some(known.map_or(format!("{result} <> ''"), |known| format!("{result} = '{known}'"))))
+    }
+
+    /// Returns the stored result that `result` stands for, and a further condition on a ticket.
+    fn stored_result(&self) -> (Option<&str>, Option<String>) {
+        match self.result.as_deref() {
+            Some("lost") => (None, Some(IS_LOST.to_owned())),
+            Some("answered") => (Some("answered"), Some(format!("{IS_WARM_TRANSFER} = 0"))),
+            Some("warm_transfer") => (Some("answered"), Some(format!("{IS_WARM_TRANSFER} = 1"))),
+            Some("short_abandoned") => {
+                (Some("abandoned"), Some(format!("t.wait_ms <= {SHORT_ABANDON_MS}")))
+            }
+            Some("long_abandoned") => {
+                (Some("abandoned"), Some(format!("t.wait_ms > {SHORT_ABANDON_MS}")))
+            }
+            result => (result, None),
+        }
+    }
+
     /// Returns the condition on the source's table, and its parameters, which are the same for every source.
     fn condition(&self, source: Source, part: &Range<Timestamp>) -> (String, Vec<Cell>) {
         let own = source.owner();
@@ -151,11 +189,11 @@ impl Selection {
             "{own}.entered_at >= $1 AND {own}.entered_at < $2 AND t.result IS NOT NULL AND t.channel {is} $3"
         );
         let mut args = args![part.start, part.end, channel];
-        let is_lost = self.result.as_deref() == Some("lost");
+        let (result, ticket_condition) = self.stored_result();
         for (column, value) in [
             ("t.queue", &self.queue),
             (&format!("{own}.agent"), &self.agent),
-            ("t.result", if is_lost { &None } else { &self.result }),
+            ("t.result", &result.map(str::to_owned)),
             (source.disposition(), &self.disposition),
             (source.channel_name(), &self.channel_name),
         ] {
@@ -170,7 +208,11 @@ impl Selection {
             sql += &format!(" AND REPLACE({ids}, ' ' || ${} || ' ', '') <> {ids}", args.len());
         }
         if !matches!(source, Source::Tickets | Source::Offers) {
-            if is_lost || self.direction == Some(Direction::Outbound) {
+            let is_of_tickets = matches!(
+                self.result.as_deref(),
+                Some("lost" | "warm_transfer" | "short_abandoned")
+            );
+            if is_of_tickets || self.direction == Some(Direction::Outbound) {
                 sql += " AND 0 = 1";
             }
             return (sql, args);
@@ -178,8 +220,8 @@ impl Selection {
         if source == Source::Tickets && self.has_conversations() {
             sql += &format!(" AND NOT {IS_OF_CONVERSATION}");
         }
-        if is_lost {
-            sql += &format!(" AND {IS_LOST}");
+        if let Some(condition) = ticket_condition {
+            sql += &format!(" AND {condition}");
         }
         if let Some(direction) = self.direction {
             let flag = u8::from(direction == Direction::Outbound);
@@ -205,8 +247,8 @@ struct ReportRow {
     figures: Figures,
 }
 
-async fn build(cx: &Context, selection: &Selection) -> Result<Report> {
-    let Totals { all, rows, .. } = Totals::read(&cx.store, selection).await?;
+async fn build(desk: &Desk, selection: &Selection) -> Result<Report> {
+    let Totals { all, rows, .. } = Totals::read(&desk.store, selection).await?;
     let has_text = selection.has_conversations();
     let rows = rows.into_iter().map(|((from, key), sums)| ReportRow {
         key,
@@ -219,6 +261,8 @@ async fn build(cx: &Context, selection: &Selection) -> Result<Report> {
 pub(crate) fn register(app: &mut App) {
     app.routes(routes);
     cache::register(app);
+    app.on::<Tick>(first_contact::settle_resolutions);
+    saved::register(app);
 }
 
 fn routes(api: &mut Api) {

@@ -4,6 +4,7 @@
 use desk_records::timeline::{DISPOSITION, WRAP_MS};
 
 use super::cache::IS_OUTBOUND;
+use super::calls;
 
 /// Whether the ticket `t` is one of a conversation, and not of a call or another service.
 pub(super) const IS_OF_CONVERSATION: &str =
@@ -21,6 +22,7 @@ pub(super) enum Source {
     Tickets,
     /// The failed offers `o` of any ticket.
     Offers,
+    CallsWithoutTicket,
     /// At their start.
     FirstResponses,
     NextResponses,
@@ -33,13 +35,14 @@ impl Source {
     pub(super) fn table(self) -> String {
         let (time, kind) = match self {
             Self::Tickets | Self::Offers => return "ticket AS t".to_owned(),
+            Self::CallsWithoutTicket => return calls::without_ticket(),
             Self::FirstResponses => ("started_at", "first"),
             Self::NextResponses => ("started_at", "next"),
             Self::Resolutions => ("ended_at", "resolution"),
         };
         format!(
             "(SELECT id, conversation_id, queue, agent, {time} AS entered_at, due_at, ended_at, duration_ms, \
-             business_ms, reopenings, label_ids, score, COALESCE(outcome, 'waiting') AS result, channel AS channel_name, \
+             business_ms, reopenings, label_ids, score, first_contact, COALESCE(outcome, 'waiting') AS result, channel AS channel_name, \
              CASE WHEN medium = 'email' THEN 'email' ELSE 'chat' END AS channel FROM timing WHERE kind = '{kind}') AS t"
         )
     }
@@ -52,6 +55,7 @@ impl Source {
     pub(super) const fn disposition(self) -> &'static str {
         match self {
             Self::Tickets | Self::Offers => DISPOSITION,
+            Self::CallsWithoutTicket => "CAST(NULL AS TEXT)",
             _ => "(SELECT disposition FROM conversation WHERE id = t.conversation_id)",
         }
     }
@@ -59,14 +63,14 @@ impl Source {
     /// They are separated by spaces.
     pub(super) const fn label_ids(self) -> &'static str {
         match self {
-            Self::Tickets | Self::Offers => "CAST('' AS TEXT)",
+            Self::Tickets | Self::Offers | Self::CallsWithoutTicket => "CAST('' AS TEXT)",
             _ => "COALESCE(t.label_ids, '')",
         }
     }
 
     pub(super) const fn channel_name(self) -> &'static str {
         match self {
-            Self::Tickets => "t.channel",
+            Self::Tickets | Self::CallsWithoutTicket => "t.channel",
             Self::Offers => {
                 "COALESCE((SELECT channel FROM conversation WHERE id = SUBSTR(t.id, 1, 36)), t.channel)"
             }
@@ -75,8 +79,8 @@ impl Source {
     }
 }
 
-/// Returns a table of what a report counts as offered, with `entered_at`, `queue`, `channel`, `result`, `wait_ms`
-/// and `handle_ms`.
+/// Returns a table of the agents' work: what a report counts as offered, and the warm transfers. It has `entered_at`,
+/// `queue`, `channel`, `result`, `wait_ms` and `handle_ms`.
 pub(crate) fn offered(channel: &str) -> String {
     let mut sql = format!(
         "SELECT entered_at, queue, channel, result, wait_ms, talk_ms + hold_ms + COALESCE(cached_wrap_ms, {WRAP_MS}) AS handle_ms \

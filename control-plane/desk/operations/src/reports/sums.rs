@@ -11,12 +11,14 @@ use desk_platform::store::{Db, Store, args};
 use desk_platform::{DAY, MINUTE, Timestamp, millis};
 use jiff::tz::TimeZone;
 
+use super::cache::IS_UNCACHED;
+use super::calls::SHORT_ABANDON_MS;
 use super::figures::{Sums, TicketSums};
+use super::first_contact::RESOLVED;
 use super::source::Source;
 use super::{Group, QUARTER, Selection, cache};
 
 const PART: Duration = DAY.saturating_mul(4);
-const SHORT_ABANDON_MS: i64 = 5_000;
 /// A call-back that was held or has expired. Up to 0.3.0, one that was dialled may lack its call too.
 const IS_UNDIALLED: &str = "(t.call_id IS NULL AND t.kind <> 'inbound' \
     AND t.result NOT IN ('answered', 'busy', 'no_answer', 'failed'))";
@@ -66,20 +68,23 @@ fn sum_tickets(group: Group, condition: &str, is_cached: bool) -> String {
         true => format!("t.cached_{name} AS {name}"),
         false => format!("{lookup} AS {name}"),
     });
-    let (mode, test) = if is_cached { ("", "NOT NULL") } else { ("MATERIALIZED", "NULL") };
+    let (mode, test) = if is_cached { ("", "NOT") } else { ("MATERIALIZED", "") };
     // A campaign's call has a ticket of the kind `inbound` only once the customer has answered.
-    let outcome = "CASE WHEN kind = 'inbound' AND is_outbound = 0 THEN result \
+    let outcome = "CASE WHEN is_outbound = 0 AND is_warm_transfer = 1 THEN 'warm_transfer' \
+        WHEN kind = 'inbound' AND is_outbound = 0 THEN result \
         WHEN kind = 'inbound' OR result = 'answered' THEN 'outbound' ELSE 'outbound_unanswered' END";
     format!(
         "WITH selected AS {mode} (SELECT {} AS key, t.kind, t.result, t.ended_by, t.target_s, t.wait_ms, t.talk_ms, t.hold_ms, {} \
-         FROM ticket AS t WHERE {condition} AND t.kind <> 'consultation' AND NOT {IS_UNDIALLED} AND t.cached_wrap_ms IS {test}) \
-         SELECT key, {outcome} AS outcome, COUNT(*) AS tickets, CAST(SUM(is_first) AS BIGINT) AS firsts, \
+         FROM ticket AS t WHERE {condition} AND t.kind <> 'consultation' AND NOT {IS_UNDIALLED} AND {test} {IS_UNCACHED}) \
+         SELECT key, {outcome} AS outcome, call_result, COUNT(*) AS tickets, CAST(SUM(is_first) AS BIGINT) AS firsts, \
          COUNT(*) FILTER (WHERE ended_by = 'transfer') AS transfers, \
          COUNT(*) FILTER (WHERE wait_ms <= target_s * 1000) AS in_target, \
          COUNT(*) FILTER (WHERE wait_ms <= {SHORT_ABANDON_MS}) AS short, CAST(SUM(wait_ms) AS BIGINT) AS wait_ms, \
          CAST(SUM(talk_ms + hold_ms + wrap_ms) AS BIGINT) AS handle_ms, COUNT(*) FILTER (WHERE score > 0) AS surveys, \
-         COUNT(*) FILTER (WHERE score >= 4) AS satisfied, CAST(SUM(is_repeat) AS BIGINT) AS repeats \
-         FROM selected GROUP BY 1, 2",
+         COUNT(*) FILTER (WHERE score >= 4) AS satisfied, CAST(SUM(is_repeat) AS BIGINT) AS repeats, \
+         COUNT(*) FILTER (WHERE first_contact > 0) AS first_contacts, \
+         COUNT(*) FILTER (WHERE first_contact = {RESOLVED}) AS first_contacts_resolved \
+         FROM selected GROUP BY 1, 2, 3",
         key(group, Source::Tickets),
         values.join(", ")
     )
@@ -120,6 +125,8 @@ impl Totals {
             totals.add_offers(&mut db, selection, part).await?;
             if selection.has_conversations() {
                 totals.add_first_responses(&mut db, selection, part).await?;
+            } else {
+                totals.add_calls_without_ticket(&mut db, selection, part).await?;
             }
         }
         Ok(totals)
@@ -183,6 +190,25 @@ impl Totals {
             for tickets in db.all::<TicketSums>(&sql, args.clone()).await? {
                 self.add(&tickets.key, |sums| sums.add_tickets(&tickets))?;
             }
+        }
+        Ok(())
+    }
+
+    async fn add_calls_without_ticket(
+        &mut self,
+        db: &mut Db,
+        selection: &Selection,
+        part: &Range<Timestamp>,
+    ) -> Result<()> {
+        let source = Source::CallsWithoutTicket;
+        let (condition, args) = selection.condition(source, part);
+        let sql = format!(
+            "SELECT {}, t.result, COUNT(*) FROM {} WHERE {condition} GROUP BY 1, 2",
+            key(self.group, source),
+            source.table()
+        );
+        for (key, result, calls) in db.all::<(String, String, i64)>(&sql, args).await? {
+            self.add(&key, |sums| sums.calls.add(&result, calls))?;
         }
         Ok(())
     }

@@ -8,13 +8,13 @@ use desk_platform::Timestamp;
 use desk_platform::http::{Context, Empty, List, PAGE, read_cursor, write_cursor};
 use desk_platform::store::{Db, args};
 use desk_records::ids::{ContactId, ConversationId};
-use desk_records::timeline::{DISPOSITION, Ticket, WRAP_MS};
+use desk_records::timeline::{DISPOSITION, IS_WARM_TRANSFER, Ticket, WRAP_MS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Selection;
 use super::cache::IS_OUTBOUND;
 use super::source::{CONVERSATION_HANDLE_MS, Source};
+use super::{Selection, calls};
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub(super) struct TicketRow {
@@ -29,6 +29,8 @@ pub(super) struct TicketRow {
     pub(super) score: Option<i64>,
     /// With it, `wait_ms` is the time to the response or resolution, and `talk_ms` the whole handle time.
     pub(super) conversation_id: Option<ConversationId>,
+    /// What became of the incoming call that counts with this ticket. `queue` is empty for one that had no ticket.
+    pub(super) call_result: Option<String>,
 }
 
 impl TicketRow {
@@ -45,10 +47,26 @@ fn select_conversations(selection: &Selection, period: &Range<Timestamp>) -> Str
         "SELECT t.id, CAST(NULL AS TEXT) AS call_id, t.queue, 'inbound' AS kind, c.language, t.entered_at, t.result, \
          CAST(NULL AS TEXT) AS ended_by, t.agent, COALESCE({}, 0) AS wait_ms, COALESCE({CONVERSATION_HANDLE_MS}, 0) AS talk_ms, \
          0 AS hold_ms, 0 AS wrap_ms, c.disposition, 'inbound' AS direction, COALESCE(p.merged_into, p.id) AS contact_id, \
-         COALESCE(p.is_minor, 0) AS minor, (SELECT score FROM rating WHERE conversation_id = c.id) AS score, t.conversation_id \
+         COALESCE(p.is_minor, 0) AS minor, (SELECT score FROM rating WHERE conversation_id = c.id) AS score, t.conversation_id, \
+         0 AS is_warm_transfer, CAST(NULL AS TEXT) AS call_result \
          FROM {} LEFT JOIN conversation AS c ON c.id = t.conversation_id LEFT JOIN contact AS p ON p.id = c.contact_id \
          WHERE {}",
         selection.hours.duration_ms(),
+        source.table(),
+        selection.condition(source, period).0
+    )
+}
+
+/// Does the same for calls.
+fn select_calls_without_ticket(selection: &Selection, period: &Range<Timestamp>) -> String {
+    let source = Source::CallsWithoutTicket;
+    format!(
+        "SELECT t.id, c.id AS call_id, t.queue, 'inbound' AS kind, CAST(NULL AS TEXT) AS language, t.entered_at, t.result, \
+         CAST(NULL AS TEXT) AS ended_by, t.agent, 0 AS wait_ms, 0 AS talk_ms, 0 AS hold_ms, 0 AS wrap_ms, \
+         CAST(NULL AS TEXT) AS disposition, 'inbound' AS direction, COALESCE(p.merged_into, p.id) AS contact_id, \
+         COALESCE(p.is_minor, 0) AS minor, CAST(NULL AS BIGINT) AS score, CAST(NULL AS TEXT) AS conversation_id, \
+         0 AS is_warm_transfer, t.result AS call_result \
+         FROM {} LEFT JOIN call AS c ON c.id = t.id LEFT JOIN contact AS p ON p.id = c.contact_id WHERE {}",
         source.table(),
         selection.condition(source, period).0
     )
@@ -65,7 +83,10 @@ pub(super) async fn select(
     // The database might otherwise search each page from the end of the period.
     let rest = period.start..period.end.min(time + Duration::from_millis(1));
     let (mut condition, mut args) = selection.condition(Source::Tickets, &rest);
-    if selection.result.is_none() {
+    let call_result = format!("COALESCE(t.cached_call_result, {})", calls::result_of_ticket());
+    if let Some(of_call) = selection.call_condition(&call_result)? {
+        condition += &format!(" AND {of_call}");
+    } else if selection.result.is_none() {
         condition += " AND t.result <> 'closed'";
     }
     let page = format!(
@@ -77,15 +98,21 @@ pub(super) async fn select(
         "SELECT t.id, t.call_id, t.queue, t.kind, t.language, t.entered_at, t.result, t.ended_by, t.agent, t.wait_ms, \
          t.talk_ms, t.hold_ms, COALESCE(t.cached_wrap_ms, {WRAP_MS}) AS wrap_ms, {DISPOSITION} AS disposition, \
          CASE WHEN {IS_OUTBOUND} = 1 THEN 'outbound' ELSE 'inbound' END AS direction, COALESCE(p.merged_into, p.id) AS contact_id, \
-         COALESCE(p.is_minor, 0) AS minor, s.score, CAST(NULL AS TEXT) AS conversation_id \
+         COALESCE(p.is_minor, 0) AS minor, s.score, CAST(NULL AS TEXT) AS conversation_id, \
+         {IS_WARM_TRANSFER} AS is_warm_transfer, NULLIF({call_result}, '') AS call_result \
          FROM ticket AS t LEFT JOIN call AS c ON c.id = t.call_id \
          LEFT JOIN contact AS p ON p.id = c.contact_id LEFT JOIN survey AS s ON s.id = t.call_id WHERE {condition} {page}"
     );
-    if selection.has_conversations() {
+    let others = match selection.call_condition("t.result")? {
+        Some(of_call) => {
+            Some(format!("{} AND {of_call}", select_calls_without_ticket(selection, &rest)))
+        }
+        None => selection.has_conversations().then(|| select_conversations(selection, &rest)),
+    };
+    if let Some(others) = others {
         sql = format!(
-            "SELECT * FROM ({sql}) AS tickets UNION ALL SELECT * FROM ({} {page}) AS conversations \
-             ORDER BY entered_at DESC, id DESC LIMIT {limit}",
-            select_conversations(selection, &rest)
+            "SELECT * FROM ({sql}) AS tickets UNION ALL SELECT * FROM ({others} {page}) AS others \
+             ORDER BY entered_at DESC, id DESC LIMIT {limit}"
         );
     }
     args.extend(args![time, id]);

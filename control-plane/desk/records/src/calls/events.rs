@@ -14,6 +14,11 @@ pub struct CallEnded {
     pub contact_id: Option<ContactId>,
 }
 
+/// The mesh has said what the menu or app did with it.
+pub struct CallOutcomeStored {
+    pub call_id: CallId,
+}
+
 #[derive(Serialize)]
 pub struct TicketEnded {
     pub ticket: String,

@@ -121,8 +121,9 @@ async fn compare(desk: &Desk, cdr: &CallReport) -> Result<Option<&'static str>> 
     let sql = "SELECT answered_at, ended_at FROM call WHERE id = $1";
     let stored: Option<(Option<Timestamp>, Option<Timestamp>)> =
         desk.store.one(sql, args![&cdr.call_id]).await?;
+    let is_rejected = "SELECT id FROM rejected_call WHERE id = $1";
     Ok(match stored {
-        None if cdr.is_screened() => None,
+        None if desk.store.exists(is_rejected, args![&cdr.call_id]).await? => None,
         None => Some("missing in desk"),
         Some((_, None)) => Some("desk has no end"),
         Some((answered, _)) if answered.is_some() != cdr.answered.is_some() => {

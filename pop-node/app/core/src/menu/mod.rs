@@ -44,13 +44,20 @@ pub struct Environment<'a> {
     pub may_record: bool,
 }
 
+#[derive(Debug)]
+pub struct Rendered {
+    pub xml: String,
+    /// The result of the last check of opening hours on the way to this document, if there was one.
+    pub is_closed: Option<bool>,
+}
+
 /// Returns the document for `menu:/`, or for the result of the step that the URL names.
 pub fn render(
     menu: &[u8],
     url: &Url,
     params: &[(String, String)],
     environment: Environment<'_>,
-) -> Result<String, String> {
+) -> Result<Rendered, String> {
     let menu = Menu::decode(menu).map_err(|error| format!("the menu cannot be read: {error}"))?;
     let query: Vec<_> = url.query_pairs().into_owned().collect();
     let mut visit = MenuSession {
@@ -59,6 +66,7 @@ pub fn render(
         chosen_language: find(&query, "language"),
         tried: find(&query, "tried").and_then(|tried| tried.parse().ok()).unwrap_or(0),
         typed: find(&query, "typed").unwrap_or_default().to_owned(),
+        is_closed: None,
     };
     let verbs = match (url.path().trim_start_matches('/'), find(&query, "at")) {
         ("", _) => visit.enter(START)?,
@@ -67,7 +75,7 @@ pub fn render(
         (name, Some(AT_WAIT)) => visit.wait(visit.find_step(name)?, params),
         (name, _) => visit.stop_recording().to_owned() + &visit.leave(name, params)?,
     };
-    Ok(format!("<Response>{verbs}</Response>"))
+    Ok(Rendered { xml: format!("<Response>{verbs}</Response>"), is_closed: visit.is_closed })
 }
 
 fn find<'a>(pairs: &'a [(String, String)], name: &str) -> Option<&'a str> {
@@ -87,6 +95,7 @@ struct MenuSession<'a> {
     tried: u32,
     /// The digits of an extension typed so far.
     typed: String,
+    is_closed: Option<bool>,
 }
 
 impl<'a> MenuSession<'a> {
@@ -122,7 +131,11 @@ impl<'a> MenuSession<'a> {
             if !step.language.is_empty() {
                 self.chosen_language = Some(&step.language);
             }
-            if !self.is_open(step)? {
+            let is_closed = !self.is_open(step)?;
+            if !(step.hours.is_empty() && step.holidays.is_empty() && step.calendar.is_empty()) {
+                self.is_closed = Some(is_closed);
+            }
+            if is_closed {
                 name = &step.closed;
             } else if step.prompts.is_empty() && !step.queue.is_empty() {
                 return Ok(self.write_enqueue(step));

@@ -61,7 +61,7 @@ fn walk(unix_s: u64, results: &[&str]) -> String {
             lookup: &Lookup::default(),
             may_record: true,
         };
-        xml = render(&menu(), &url, &[(name.into(), (*result).into())], environment).unwrap();
+        xml = render(&menu(), &url, &[(name.into(), (*result).into())], environment).unwrap().xml;
         assert!(Document::parse(&xml, Some(&url)).is_ok(), "{xml}");
     }
     xml
@@ -141,7 +141,7 @@ fn request(
     };
     let params: Vec<_> = params.iter().map(|&(name, value)| (name.into(), value.into())).collect();
     let url = Url::parse(url).map_err(|error| error.to_string())?;
-    render(&menu.encode_to_vec(), &url, &params, environment)
+    render(&menu.encode_to_vec(), &url, &params, environment).map(|rendered| rendered.xml)
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn a_menu_with_one_language_asks_for_no_language_skill() {
     let menu = Menu { languages: vec!["en".into()], steps, ..<_>::default() }.encode_to_vec();
     let environment =
         Environment { unix_ms: 0, centre: None, lookup: &Lookup::default(), may_record: true };
-    let xml = render(&menu, &Url::parse("menu:/").unwrap(), &[], environment).unwrap();
+    let xml = render(&menu, &Url::parse("menu:/").unwrap(), &[], environment).unwrap().xml;
     assert!(xml.contains("<Task>{}</Task>"), "{xml}");
 }
 

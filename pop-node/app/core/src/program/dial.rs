@@ -68,6 +68,7 @@ impl Program {
         let recording = verb.recording.clone();
         let now = self.unix_ms();
         self.state.bridged_unix_ms.get_or_insert(now);
+        self.state.was_forwarded = true;
         self.state.answered_unix_ms.get_or_insert(now);
         self.context.answered = true;
         self.unsaved = true;

@@ -42,6 +42,17 @@ impl Program {
         self.outbox.push(effect);
     }
 
+    /// Returns the `outcome` of the event `program.ended`, which says what no ticket does.
+    pub(crate) fn outcome(&self) -> Option<&'static str> {
+        let outcomes = [
+            (self.is_challenging(), "screened"),
+            (self.state.was_forwarded, "forwarded"),
+            (self.state.is_after_hours, "closed"),
+            (self.state.has_left_message, "voicemail"),
+        ];
+        outcomes.into_iter().find_map(|(applies, name)| applies.then_some(name))
+    }
+
     pub(super) fn end(&mut self, status: &str) {
         status.clone_into(&mut self.state.ended_as);
         // These verbs still request their action URL.

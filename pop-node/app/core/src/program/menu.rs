@@ -13,14 +13,16 @@ use crate::menu::{Environment, render};
 use crate::sound::Sound;
 
 impl Program {
-    pub(super) fn render_menu(&self, request: &Request) -> Result<String, Fault> {
+    pub(super) fn render_menu(&mut self, request: &Request) -> Result<String, Fault> {
         let lookup = Lookup::parse(&self.state.lookup, None).unwrap_or_default();
         let centre = self.context.centre.as_deref();
         let may_record = !self.state.has_skipped_prompt;
         let environment =
             Environment { unix_ms: self.unix_ms(), centre, lookup: &lookup, may_record };
-        render(&self.state.menu, &request.url, &request.params, environment)
-            .map_err(|why| Reason::BadDocument.because(why))
+        let rendered = render(&self.state.menu, &request.url, &request.params, environment)
+            .map_err(|why| Reason::BadDocument.because(why))?;
+        self.state.is_after_hours = rendered.is_closed.unwrap_or(self.state.is_after_hours);
+        Ok(rendered.xml)
     }
 
     /// A menu speaks the text of a file that cannot be played. It goes on without a prompt that cannot be

@@ -86,7 +86,8 @@ impl Program {
         request.params.extend(self.wait_params());
         request.params.extend(self.state.params.clone());
         if request.url.scheme() == "menu" {
-            self.run(self.render_menu(&request)?, Some(&request.url));
+            let xml = self.render_menu(&request)?;
+            self.run(xml, Some(&request.url));
         } else {
             self.stage = Stage::Fetching(self.outbox.start(Job::Fetch(request)));
         }

@@ -121,6 +121,14 @@ pub(super) struct State {
     /// A prompt of the menu was left out, because it could not be synthesized.
     #[prost(bool, tag = "133")]
     pub(super) has_skipped_prompt: bool,
+    /// The result of the menu's latest check of opening hours.
+    #[prost(bool, tag = "140")]
+    pub(super) is_after_hours: bool,
+    /// A Dial was answered.
+    #[prost(bool, tag = "141")]
+    pub(super) was_forwarded: bool,
+    #[prost(bool, tag = "142")]
+    pub(super) has_left_message: bool,
 }
 
 impl State {

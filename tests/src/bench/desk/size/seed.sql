@@ -28,14 +28,16 @@ INSERT INTO contact (id, data_key, profile, is_minor, active_at)
 SELECT contact_id, '', '', 0, MAX(at) FROM seed_call
 WHERE contact_id NOT IN (SELECT id FROM contact) GROUP BY contact_id;
 
-INSERT INTO call (id, contact_id, app, is_outbound, source, started_at, answered_at, ended_at, cause)
-SELECT call_id, contact_id, 'line', 0, 3, at, at, at + 330000, 'normal' FROM seed_call;
+INSERT INTO call (id, contact_id, app, is_outbound, source, started_at, answered_at, ended_at, cause, cached_has_ticket)
+SELECT call_id, contact_id, 'line', 0, 3, at, at, at + 330000, 'normal', 1 FROM seed_call;
 
 -- The cached values are filled in, as they are in a centre that has run this version for the 30 days.
 INSERT INTO ticket (id, call_id, queue, target_s, entered_at, queued_at, wait_ended_at, result, ended_by, agent,
-  wait_ms, talk_ms, hold_ms, cached_wrap_ms, cached_is_outbound, cached_is_first, cached_is_repeat, cached_score)
+  wait_ms, talk_ms, hold_ms, cached_wrap_ms, cached_is_outbound, cached_is_first, cached_is_repeat, cached_score,
+  cached_is_warm_transfer, cached_call_result, cached_first_contact)
 SELECT 'CA' || call_id || '-1', call_id, 'queue' || i % 7, 20, at, at, at + i % 29 * 1000, 'answered', 'caller', agent,
-  i % 29 * 1000, 280000, 20000, CASE WHEN at < cached_until THEN 30000 END, 0, 1, 1, CASE WHEN i % 11 = 0 THEN 4 ELSE 0 END
+  i % 29 * 1000, 280000, 20000, CASE WHEN at < cached_until THEN 30000 END, 0, 1, 1, CASE WHEN i % 11 = 0 THEN 4 ELSE 0 END,
+  0, 'answered', 0
 FROM seed_call;
 
 INSERT INTO wrap_up (id, ticket_id, agent, code, wrap_ms)

@@ -24,7 +24,7 @@ pub(super) async fn read_the_reports(Company { supervisor, .. }: &Company) -> Re
     // Each channel has one customer, who was answered and did not abandon.
     let channels = ["Calls", "E-mail", "Chat"].map(|name| format!(r"{name}\s+1\s+1\s+0\s"));
     shows(supervisor, &channels.join(".*")).await?;
-    shows(supervisor, r"Callers\s+1\s.*Outbound, answered\s+1\s+Not answered: 0").await
+    shows(supervisor, r"Incoming calls\s+1\s.*Outbound, answered\s+1\s+Not answered: 0").await
 }
 
 /// The only agent is on a call, so the chat waits in the inbox.

@@ -36,7 +36,9 @@ export function useChannelFigures({ from, to, queue, agent, hours }: Period) {
   const callQuery = useQuery("GET /v1/report", names.length ? all : null, 3 * SLOW);
   const calls = callQuery.data?.total;
   const needed = texts.length > 0 ? callQuery : textQuery;
-  const hasNoCalls = calls && calls.offered + calls.outbound + calls.outbound_unanswered === 0;
+  const hasNoCalls =
+    calls &&
+    (calls.calls?.total ?? 0) + calls.offered + calls.outbound + calls.outbound_unanswered === 0;
   return {
     names,
     texts,
@@ -71,30 +73,35 @@ export function Channels({ figures: { names, texts, bots, calls }, onChoose }: C
       bot: bots.find(({ channel }) => channel === name),
     }),
   );
-  if (calls?.offered) rows.unshift({ id: "voice", name: t("Calls"), figures: calls });
+  if (calls?.calls?.total || calls?.offered)
+    rows.unshift({ id: "voice", name: t("Calls"), figures: calls });
   const columns: Columns<Row> = {
     [t("Channel")]: ({ id, name }) => (
       <Button kind="link" onClick={() => onChoose(id)}>
         {name}
       </Button>
     ),
-    [`#${t("Offered")}`]: ({ figures }) => figures?.offered ?? 0,
-    [`#${t("Answered")}`]: ({ figures }) => figures?.answered ?? 0,
-    [`#${t("Abandoned")}`]: ({ figures }) => figures?.abandoned ?? 0,
+    [`#${t("Incoming")}`]: ({ figures }) => figures?.calls?.total ?? figures?.offered ?? 0,
+    [`#${t("Answered")}`]: ({ figures }) => (figures?.calls ?? figures)?.answered ?? 0,
+    [`#${t("Abandoned")}`]: ({ figures }) => (figures?.calls ?? figures)?.abandoned ?? 0,
     [`#${t("Resolved")}`]: ({ figures }) => figures?.text?.resolved,
     [`#${t("Service level")}`]: ({ figures }) => percent(figures?.service_level),
     [`#${t("Median first response")}`]: ({ figures }) =>
       time(figures?.text?.first_response_median_s),
     [`#${t("Median resolution")}`]: ({ figures }) => time(figures?.text?.resolution_median_s),
     [`#${t("Satisfaction")}`]: ({ figures }) => percent(figures?.csat),
-    [`#${t("Only the bot")}`]: ({ bot }) => bot && percent(bot.contained / bot.conversations),
+    [`#${t("Only the bot")}`]: ({ bot, figures }) => {
+      const calls = figures?.calls;
+      if (calls?.bot) return percent(calls.bot / calls.total);
+      return bot && percent(bot.contained / bot.conversations);
+    },
   };
   return (
     <Card
       title={t("All channels")}
       class="report-channels"
       footer={t(
-        "Offered also counts conversations that still wait, or were resolved without a reply.",
+        "Incoming also counts calls that reached no queue, short abandons, and conversations without a reply. A voicemail is also among the calls.",
       )}
     >
       <Table label={t("All channels")} rows={rows} columns={columns} />

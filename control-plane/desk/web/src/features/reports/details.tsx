@@ -11,25 +11,37 @@ import { useChannelNames } from "./channels";
 import { endOf, isText, type Selection, TicketCount, time } from "./tickets";
 
 type Row = Schemas["ReportRow"];
-type Link = (row: Row, count: number, result?: string) => preact.ComponentChildren;
+type Link = (row: Row, count: number, list?: Partial<Selection>) => preact.ComponentChildren;
 
 const offerColumns: Columns<Row> = {
   [`#${t("Missed offers")}`]: ({ figures }) => figures.missed_offers,
   [`#${t("Declined or withdrawn")}`]: ({ figures }) => figures.declined_offers,
 };
 
-const callColumns = (link: Link, isByAgent: boolean, hasOutbound: boolean): Columns<Row> => ({
-  ...(!isByAgent && {
-    [`#${t("Callers")}`]: ({ figures }: Row) => figures.callers,
-    [`#${t("Offered")}`]: (row: Row) => link(row, row.figures.offered),
+const callsWith = (link: Link, result: keyof Schemas["CallCounts"]) => (row: Row) =>
+  link(row, row.figures.calls?.[result] ?? 0, { call_result: result === "total" ? "all" : result });
+
+const firstContactColumn: Columns<Row> = {
+  [`#${t("First-contact resolution")}`]: ({ figures }) => percent(figures.first_contact_resolution),
+};
+
+const callColumns = (link: Link, by: string, hasOutbound: boolean): Columns<Row> => ({
+  ...(by !== "agent" && { [`#${t("Incoming")}`]: callsWith(link, "total") }),
+  [`#${t("Answered")}`]: callsWith(link, "answered"),
+  ...(by !== "time" && {
+    [`#${t("Answered after a transfer")}`]: ({ figures }: Row) =>
+      figures.answered + figures.warm_transfers - (figures.calls?.answered ?? 0),
   }),
-  [`#${t("Answered")}`]: (row) => link(row, row.figures.answered, "answered"),
-  ...(isByAgent
+  ...(by === "agent"
     ? offerColumns
-    : { [`#${t("Abandoned")}`]: (row: Row) => link(row, row.figures.abandoned, "abandoned") }),
+    : {
+        [`#${t("Abandoned")}`]: callsWith(link, "abandoned"),
+        [`#${t("Short abandons")}`]: callsWith(link, "short_abandoned"),
+      }),
   [`#${t("Transfers")}`]: ({ figures }) => figures.transfers,
   ...(hasOutbound && { [`#${t("Outbound, answered")}`]: ({ figures }: Row) => figures.outbound }),
   [`#${t("Service level")}`]: ({ figures }) => percent(figures.service_level),
+  ...firstContactColumn,
   [`#${t("Answer time")}`]: ({ figures }) => seconds(figures.answer_time_s),
   [`#${t("Handle time")}`]: ({ figures }) => seconds(figures.handle_time_s),
   [`#${t("Occupancy")}`]: ({ figures }) => percent(figures.occupancy),
@@ -50,12 +62,17 @@ const times =
 
 const textColumns = (link: Link, isByAgent: boolean): Columns<Row> => ({
   ...(!isByAgent && { [`#${t("Offered")}`]: (row: Row) => link(row, row.figures.offered) }),
-  [`#${t("Answered")}`]: (row) => link(row, row.figures.answered, "answered"),
+  [`#${t("Answered")}`]: (row) => link(row, row.figures.answered, { result: "answered" }),
   ...(isByAgent
     ? { [`#${t("Missed offers")}`]: ({ figures }: Row) => figures.missed_offers }
-    : { [`#${t("Abandoned")}`]: (row: Row) => link(row, row.figures.abandoned, "abandoned") }),
-  [`#${t("Resolved")}`]: (row) => link(row, row.figures.text?.resolved ?? 0, "resolved"),
+    : {
+        [`#${t("Abandoned")}`]: (row: Row) =>
+          link(row, row.figures.abandoned, { result: "abandoned" }),
+      }),
+  [`#${t("Resolved")}`]: (row) =>
+    link(row, row.figures.text?.resolved ?? 0, { result: "resolved" }),
   [`#${t("Service level")}`]: ({ figures }) => percent(figures.service_level),
+  ...firstContactColumn,
   [`#${t("First response")}`]: times("first_response"),
   [`#${t("Next response")}`]: times("next_response"),
   [`#${t("Resolution time")}`]: times("resolution"),
@@ -65,7 +82,8 @@ const textColumns = (link: Link, isByAgent: boolean): Columns<Row> => ({
 
 /** The figures by which rows can be sorted, largest first. */
 const ORDERS: Record<string, [string, (figures: Row["figures"]) => number | null]> = {
-  answered: [t("Answered"), ({ answered }) => answered],
+  answered: [t("Answered"), ({ calls, answered }) => calls?.answered ?? answered],
+  first_contact: [t("First-contact resolution"), (it) => it.first_contact_resolution],
   service_level: [t("Service level"), ({ service_level }) => service_level],
   handle_time: [t("Handle time"), ({ handle_time_s }) => handle_time_s],
   csat: [t("Satisfaction"), ({ csat }) => csat],
@@ -76,9 +94,9 @@ function sortRows(rows: Row[], order: string) {
   return rows.toSorted((left, right) => figureOf(right) - figureOf(left));
 }
 
-export function Details({ byTime }: { byTime: Selection }) {
+/** Returns what the table can group by, and the choice in the page's address. */
+export function useGroup(byTime: Selection) {
   const [wanted, setBy] = useParam("by", "time");
-  const [order, setOrder] = useParam("order");
   const hasText = isText(byTime);
   const groups: Record<string, string> = {
     time: t("Period"),
@@ -88,18 +106,24 @@ export function Details({ byTime }: { byTime: Selection }) {
     ...(hasText && { label: t("Label") }),
     disposition: t("Outcome"),
   };
-  const by = Object.hasOwn(groups, wanted) ? wanted : "time";
+  return { groups, by: Object.hasOwn(groups, wanted) ? wanted : "time", setBy };
+}
+
+export function Details({ byTime }: { byTime: Selection }) {
+  const { groups, by, setBy } = useGroup(byTime);
+  const [order, setOrder] = useParam("order");
+  const hasText = isText(byTime);
   const selection = by === "time" ? byTime : ({ ...byTime, group: by } as Selection);
   const query = useQuery("GET /v1/report", selection, 3 * SLOW);
   const userName = useUserNames();
   const channelName = useChannelNames().nameOf;
   const labelNames = namesById(useLabels());
   const isByAgent = by === "agent";
-  const link: Link = ({ from, key }, count, result) => {
+  const link: Link = ({ from, key }, count, list) => {
     if (from === null && !key) return count;
     const field = by === "channel" ? "channel_name" : by;
     const part = from === null ? { [field]: key } : { from, to: endOf(from, selection) };
-    return <TicketCount count={count} selection={{ ...selection, ...part, result }} />;
+    return <TicketCount count={count} selection={{ ...selection, ...part, ...list }} />;
   };
   const name = ({ from, key }: Row) => {
     if (from !== null)
@@ -112,7 +136,7 @@ export function Details({ byTime }: { byTime: Selection }) {
     [groups[by] ?? by]: name,
     ...(hasText
       ? textColumns(link, isByAgent)
-      : callColumns(link, isByAgent, Boolean(query.data?.total.outbound))),
+      : callColumns(link, by, Boolean(query.data?.total.outbound))),
   };
   const shown = (rows: Row[]) => {
     // Such a row has only the agents' time, of which no column of conversations is made.

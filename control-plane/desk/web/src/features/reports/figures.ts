@@ -10,8 +10,22 @@ export interface Headline {
   name: string;
   definition: string;
   value: (figures: Figures) => string | undefined;
-  note?: (figures: Figures) => string | false;
+  /** At most two lines. */
+  note?: (figures: Figures) => string | false | (string | false)[];
 }
+
+/** Without the short abandons, as in the abandon rate. */
+export const countAbandoned = ({ abandoned, short_abandoned }: Figures) =>
+  abandoned - short_abandoned;
+
+const FIRST_CONTACT: Headline = {
+  name: t("First-contact resolution"),
+  definition: t(
+    "The share of first contacts that an agent answered, and after which the customer did not call or write again within 7 days. A contact is a first one if there was none in the 7 days before. The figure is final 7 days after the period.",
+  ),
+  value: ({ first_contact_resolution }) => percent(first_contact_resolution),
+  note: (it) => t("{0} of {1} first contacts", it.first_contacts_resolved, it.first_contacts),
+};
 
 const SATISFACTION: Headline = {
   name: t("Satisfaction"),
@@ -22,32 +36,35 @@ const SATISFACTION: Headline = {
 
 export const OF_CALLS: Headline[] = [
   {
-    name: t("Callers"),
-    definition: t("Calls that entered an open queue, each counted once."),
-    value: ({ callers }) => count(callers),
-    note: ({ transfers }) => t("Transfers: {0}", transfers),
-  },
-  {
-    name: t("Offered"),
-    definition: t("Waits in an open queue. A transferred call counts again."),
-    value: ({ offered }) => count(offered),
-    note: ({ answered }) => t("{0} answered", answered),
+    name: t("Incoming calls"),
+    definition: t("Every call once, also after hours and if it ended in the menu."),
+    value: ({ calls }) => count(calls?.total ?? 0),
+    note: ({ calls, transfers }) => [
+      t("{0} answered", calls?.answered ?? 0),
+      t("Transfers: {0}", transfers),
+    ],
   },
   {
     name: t("Service level"),
     definition: t(
-      "The share of offered calls answered within the target, without call-backs and hang-ups within 5 seconds.",
+      "The share of the waits in a queue that were answered within the target. Call-backs and short abandons, which are hang-ups within 5 seconds, do not count.",
     ),
     value: ({ service_level }) => percent(service_level),
-    note: ({ answer_time_s }) =>
+    note: ({ in_time, counted, answer_time_s }) => [
+      t("{0} of {1} waits", in_time, counted),
       answer_time_s !== null && t("{0} to answer", duration(answer_time_s * 1000)),
+    ],
   },
   {
     name: t("Abandon rate"),
-    definition: t("The share of the same calls in which the caller hung up while waiting."),
+    definition: t("The share of the same waits in which the caller hung up."),
     value: ({ abandon_rate }) => percent(abandon_rate),
-    note: ({ abandoned }) => t("{0} abandoned", abandoned),
+    note: (figures) => [
+      t("{0} of {1} waits", countAbandoned(figures), figures.counted),
+      t("Short abandons, not counted: {0}", figures.short_abandoned),
+    ],
   },
+  FIRST_CONTACT,
   {
     name: t("Handle time"),
     definition: t("The mean time of talk, hold and wrap-up of an answered call."),
@@ -97,7 +114,10 @@ export const OF_TEXT: Headline[] = [
       "First responses in time, as a share of those that were answered, abandoned or overdue.",
     ),
     value: ({ service_level }) => percent(service_level),
-    note: ({ text }) => t("{0} overdue", text?.overdue ?? 0),
+    note: ({ in_time, counted, text }) => [
+      t("{0} of {1} first responses", in_time, counted),
+      t("{0} overdue", text?.overdue ?? 0),
+    ],
   },
   {
     name: t("Abandon rate"),
@@ -105,8 +125,9 @@ export const OF_TEXT: Headline[] = [
       "The share of the same conversations in which a web visitor left without a reply or an address.",
     ),
     value: ({ abandon_rate }) => percent(abandon_rate),
-    note: ({ abandoned }) => t("{0} abandoned", abandoned),
+    note: ({ abandoned, counted }) => t("{0} of {1} first responses", abandoned, counted),
   },
+  FIRST_CONTACT,
   median(
     "first_response",
     t("Median first response"),

@@ -1,7 +1,7 @@
-import { anyOf, Card, Segmented, Select } from "ui";
+import { anyOf, Button, Card, dialog, Segmented, Select } from "ui";
 import { ONCE, SLOW } from "ui/query";
 import { useParam } from "ui/router";
-import { can, type Schemas, useQuery } from "../../platform/api";
+import { can, me, type Schemas, useQuery } from "../../platform/api";
 import { legend, type Point, ShareChart, VolumeChart } from "../../platform/chart";
 import { clock, DAY_MS, formatTime, startOfDay, timeZone } from "../../platform/format";
 import { t } from "../../platform/language";
@@ -10,9 +10,11 @@ import { namesById, useLabels } from "../../records/conversations/labels";
 import { chatsName, VOICEMAILS } from "../../records/conversations/names";
 import { Cases } from "./cases";
 import { BotOutcomes, Channels, useChannelFigures, useChannelNames } from "./channels";
-import { Details } from "./details";
+import { Details, useGroup } from "./details";
 import { Ratings } from "./ratings";
 import { Results } from "./results";
+import { SAVED_PATH, SaveDialog } from "./save-dialog";
+import { SavedReports } from "./saved";
 import { countedName, endOf, isText, type Selection } from "./tickets";
 import { Totals } from "./totals";
 
@@ -27,6 +29,13 @@ const PERIOD_NAMES = {
   month: t("30 days"),
 };
 
+const SAVED_PERIODS: Record<string, Schemas["RelativePeriod"]> = {
+  today: "today",
+  yesterday: "yesterday",
+  week: "last_7_days",
+  month: "last_30_days",
+};
+
 const toInput = (time: number) => new Date(time).toLocaleDateString("sv");
 const fromInput = (date: string) => new Date(`${date}T00:00`).getTime() || startOfDay(Date.now());
 
@@ -34,13 +43,24 @@ const daysAgo = (days: number) => toInput(startOfDay(Date.now(), -days));
 
 function Charts({ selection, rows }: { selection: Selection; rows: Row[] }) {
   const isByDay = selection.group === "day";
-  const plan = useQuery("GET /v1/workforce", isText(selection) ? null : {}, ONCE).data;
-  const target = plan && plan.service_level_percent / 100;
+  // The other choices mix channels whose targets can differ.
+  const targets = useQuery("GET /v1/live/rules", {}, ONCE).data?.targets;
+  const targetPercent =
+    selection.channel === "chat" ? undefined : targets?.[selection.channel ?? ""];
+  const target = targetPercent && targetPercent / 100;
   const points: Point[] = [];
   for (let from = selection.from; from < selection.to; from = endOf(from, selection)) {
     const label = isByDay ? formatTime(from, { day: "numeric", month: "short" }) : clock(from);
     points.push({ label, figures: rows.find((row) => row.from === from)?.figures });
   }
+
+  const volumes = points.map(({ label, figures }) => {
+    const calls = figures?.calls && {
+      offered: figures.calls.total,
+      answered: figures.calls.answered,
+    };
+    return { label, figures: figures && { ...figures, ...calls } };
+  });
 
   return (
     <div class="halves">
@@ -48,7 +68,7 @@ function Charts({ selection, rows }: { selection: Selection; rows: Row[] }) {
         title={countedName(selection)}
         tools={[legend("", t("Answered")), legend("warn", t("Not answered"))]}
       >
-        <VolumeChart label={countedName(selection)} points={points} />
+        <VolumeChart label={countedName(selection)} points={volumes} />
       </Card>
       <Card
         title={t("Service level")}
@@ -64,7 +84,7 @@ function Charts({ selection, rows }: { selection: Selection; rows: Row[] }) {
   );
 }
 
-export function ReportsPage() {
+function Report() {
   const [first, setFirst] = useParam("from", daysAgo(0));
   const [last, setLast] = useParam("to", daysAgo(0));
   const [queue, setQueue] = useParam("queue");
@@ -96,6 +116,7 @@ export function ReportsPage() {
     time_zone: timeZone,
     group: to - from > 2.5 * DAY_MS ? "day" : "hour",
   };
+  const { by } = useGroup(selection);
   const query = useQuery("GET /v1/report", chosen ? selection : null, 3 * SLOW);
   const channelNames: Record<string, string> = {
     voice: t("Calls"),
@@ -113,6 +134,19 @@ export function ReportsPage() {
   const isChosen = ([start, end]: readonly [number, number]) =>
     first === daysAgo(start) && last === daysAgo(end);
   const period = Object.entries(PERIODS).find(([, days]) => isChosen(days))?.[0] ?? "";
+  const save = () => {
+    const { from, to, time_zone, ...filters } = { ...selection, group: by === "time" ? "" : by };
+    const given = Object.entries(filters).filter(([, value]) => value) as string[][];
+    const definition = {
+      name: "",
+      query: `${new URLSearchParams(given)}`,
+      period: SAVED_PERIODS[period] ?? "previous_week",
+      time_zone: timeZone,
+      recipients: [me.value?.user?.id ?? ""],
+      schedule: null,
+    };
+    dialog.set(<SaveDialog definition={definition} />);
+  };
   const tools = (
     <div class="row push wrap report-filters">
       <Segmented
@@ -180,15 +214,19 @@ export function ReportsPage() {
               onChange={setHours}
             />
           )}
+          <Button onClick={save}>{t("Save report")}</Button>
+          <a class="button" href={SAVED_PATH}>
+            {t("Saved reports")}
+          </a>
         </div>
       )}
       <Loaded query={query}>
         {({ total, rows }) => (
           <>
             <Totals figures={total} selection={selection} />
+            <Results figures={total} selection={selection} />
             <Charts selection={selection} rows={rows} />
             <Details byTime={selection} />
-            <Results figures={total} selection={selection} />
             {isText(selection) && can("contacts") && <Ratings selection={selection} />}
             <BotOutcomes figures={figures} />
             <Cases from={from} to={to} />
@@ -198,3 +236,5 @@ export function ReportsPage() {
     </Page>
   );
 }
+
+export const ReportsPage = () => (useParam("view")[0] === "saved" ? <SavedReports /> : <Report />);

@@ -28,6 +28,14 @@ export function nameOfResult(result: string | null): string {
     waiting: t("Still waiting"),
     no_reply: t("Needed no reply"),
     resolved: t("Resolved"),
+    long_abandoned: t("Abandoned"),
+    short_abandoned: t("Short abandons"),
+    voicemail: t("Voicemail in opening hours"),
+    forwarded: t("Forwarded to a number"),
+    closed: t("After hours"),
+    menu: t("Ended in the menu"),
+    bot: t("Only the bot"),
+    screened: t("Stopped by screening"),
   };
   return names[result ?? ""] ?? resultName(result);
 }
@@ -45,12 +53,17 @@ function Tickets({ selection }: { selection: Selection }) {
       const href = can("contacts") && pathOf(ticket);
       return href ? <a href={href}>{moment(ticket.entered_at)}</a> : moment(ticket.entered_at);
     },
-    [t("Queue")]: (ticket) => ticket.queue,
-    [t("Result")]: (ticket) => nameOfResult(ticket.result),
+    [t("Queue")]: (ticket) => ticket.queue || undefined,
+    [t("Result")]: ({ is_warm_transfer, call_result, result }) =>
+      is_warm_transfer
+        ? t("Warm transfer")
+        : nameOfResult(selection.call_result ? call_result : result),
     [t("Agent")]: (ticket) => nameOf(ticket.agent) || undefined,
     [t("Outcome")]: (ticket) => ticket.disposition,
     [`#${selection.result === "resolved" ? t("Resolution time") : t("Waited")}`]: (ticket) =>
-      ticket.result === "waiting" ? undefined : time(ticket.wait_ms / 1000),
+      ticket.result === "waiting" || ticket.is_warm_transfer || !ticket.queue
+        ? undefined
+        : time(ticket.wait_ms / 1000),
     [`#${t("Handle time")}`]: ({ talk_ms, hold_ms, wrap_ms }) =>
       time((talk_ms + hold_ms + wrap_ms) / 1000 || null),
     ...(!isText(selection) && {

@@ -24,10 +24,10 @@ export function Totals(props: { figures: Schemas["Figures"]; selection: Selectio
   const headlines = figures.text ? OF_TEXT : OF_CALLS;
   return (
     <>
-      <dl class={`card figures report-totals ${figures.text ? "three-rows" : "two-rows"}`}>
+      <dl class={`card figures report-totals ${figures.text ? "five-columns" : "two-rows"}`}>
         {headlines.map(({ name, value, note }) => (
           <Figure key={name} name={name} value={value(figures)}>
-            <span>{note?.(figures)}</span>
+            {[note?.(figures)].flat().map((line, index) => line && <span key={index}>{line}</span>)}
             <span>{previous && t("Previous period: {0}", value(previous) ?? "–")}</span>
           </Figure>
         ))}

@@ -230,3 +230,29 @@ fn the_text_beside_a_file_is_spoken_only_if_the_file_fails() {
         assert!(without_text.request("/fallback").is_some());
     }
 }
+
+#[test]
+fn the_last_check_of_hours_decides_the_outcome_also_at_another_node() {
+    let hours = |name: &str, hours: &str, closed: &str| MenuStep {
+        name: name.into(),
+        hours: hours.into(),
+        closed: closed.into(),
+        next: "bye".into(),
+        ..<_>::default()
+    };
+    // The call is on a Thursday.
+    for (second_hours, outcome) in [("sun 0-24", Some("closed")), ("thu 0-24", None)] {
+        let steps = vec![
+            hours("start", "sat 0-24", "second"),
+            hours("second", second_hours, "bye"),
+            step("bye", "9"),
+        ];
+        let languages = vec!["en".into()];
+        let menu = Menu { languages, time_zone: "UTC".into(), steps, ..<_>::default() };
+        let source = Source::Menu(menu.encode_to_vec().into());
+        let mut call = Call::of(Program::start(context(), source, Instant::ZERO)).moved();
+        call.listen(60);
+        assert!(call.did(Effect::Hangup));
+        assert_eq!(call.program.outcome(), outcome);
+    }
+}
