@@ -113,16 +113,36 @@ pub async fn set_theme(page: &Page, theme: &str) -> Result<()> {
 
 /// Saves the whole page as `NAME-light.png` and `NAME-dark.png`, if screenshots are wanted.
 pub async fn save_screenshots(page: &Page, name: &str) -> Result<()> {
+    if std::env::var_os(SCREENSHOTS).is_none() {
+        return Ok(());
+    }
+    resize(page, page.eval("document.documentElement.scrollHeight").await?).await?;
+    save_viewport(page, name).await?;
+    resize(page, HEIGHT).await
+}
+
+/// Checks that these elements fit a phone's screen, and saves that as `NAME-390`, if screenshots are wanted.
+pub async fn check_on_phone(page: &Page, name: &str, selector: &str) -> Result<()> {
+    let size = json!({"width": 390, "height": 780, "deviceScaleFactor": 1, "mobile": false});
+    page.command("Emulation.setDeviceMetricsOverride", size).await?;
+    let boxes = format!(
+        "[...document.querySelectorAll({selector:?})].map((it) => it.getBoundingClientRect())"
+    );
+    let fits = "(it) => it.width > 0 && it.right <= 390 && it.bottom <= 780";
+    page.wait_for(&format!("innerWidth === 390 && {boxes}.length && {boxes}.every({fits})")).await?;
+    save_viewport(page, &format!("{name}-390")).await?;
+    resize(page, HEIGHT).await
+}
+
+async fn save_viewport(page: &Page, name: &str) -> Result<()> {
     let Some(dir) = std::env::var_os(SCREENSHOTS).map(PathBuf::from) else { return Ok(()) };
     page.command("Page.bringToFront", json!({})).await?;
     std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    resize(page, page.eval("document.documentElement.scrollHeight").await?).await?;
     for theme in THEMES {
         set_theme(page, theme).await?;
         let picture = page.command("Page.captureScreenshot", json!({})).await?;
         let png = picture.get("data").and_then(Value::as_str).context("no picture")?;
         std::fs::write(dir.join(format!("{name}-{theme}.png")), STANDARD.decode(png)?)?;
     }
-    page.command("Emulation.setEmulatedMedia", json!({"features": []})).await?;
-    resize(page, HEIGHT).await
+    page.command("Emulation.setEmulatedMedia", json!({"features": []})).await.map(drop)
 }

@@ -35,7 +35,8 @@ const RESUMED_FIELDS = [
 export type Message = Schemas["Message"];
 export type AgentState = Schemas["AgentState"] & { now: number };
 export type Item = Schemas["Item"];
-export type MonitorMode = Exclude<Schemas["MonitorMode"], "off">;
+export type Obstacle = Schemas["Obstacle"];
+export type MonitorMode = Exclude<Schemas["MonitorMode"], "off" | "take_over">;
 export type PartyState = Schemas["PartyState"];
 export type QueueStatus = Schemas["QueueStatus"];
 export type Status = Schemas["Status"];
@@ -176,9 +177,23 @@ export class Agent extends EventTarget {
     await this.send("dial", { ...options, to });
   }
 
+  /** Takes a waiting call, which the phone then answers. A supervisor names the agent to ring. */
+  async assign(ticket: string, agent?: string): Promise<void> {
+    if (!agent && this.phone?.state !== "other_tab") await this.phone?.openMicrophone();
+    await this.send("assign", { ticket, agent }).catch((error: VoxmeshError) => {
+      if (error.code !== "malformed" || !error.message.startsWith("type ")) throw error;
+      throw new VoxmeshError("unsupported", "Assigning a call needs newer application nodes.");
+    });
+  }
+
   /** For supervisors. The first mode rings the supervisor's phone. */
   monitor(ticket: string, mode: MonitorMode | "off"): Promise<void> {
     return this.send("monitor", { ticket, mode });
+  }
+
+  /** Makes a supervisor the agent of the call that they monitor. It then appears in `state`. */
+  takeOverCall(ticket: string): Promise<void> {
+    return this.send("monitor", { ticket, mode: "take_over" });
   }
 
   /** Leaves an item, to a consulted guest if any. A call in this tab ends by BYE, which needs no router. */
@@ -320,6 +335,8 @@ export class Agent extends EventTarget {
   #followPhone(phone: Phone): void {
     const { call } = phone;
     const items = this.#isCurrent ? (this.state?.items ?? []) : [];
+    const next = items.find(({ taken_over }) => taken_over && taken_over === call?.ticket);
+    if (call && next) call.ticket = next.ticket;
     const item = items.find(({ ticket }) => ticket === call?.ticket);
     if (call?.ticket && call.state !== "ended") this.#handleLiveCall(call.ticket);
     const isWanted =

@@ -36,8 +36,8 @@ export class Call {
   readonly id: string = crypto.randomUUID();
   /** The other party's number or user name. */
   readonly peer: string;
-  /** The ticket of a call from a queue. */
-  readonly ticket: string | undefined;
+  /** The ticket of a call from a queue. It changes when a supervisor takes the call over. */
+  ticket: string | undefined;
   state: CallState;
   isMuted = false;
   isHeld = false;

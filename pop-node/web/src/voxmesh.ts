@@ -6,6 +6,7 @@ export {
   type Item,
   type Message,
   type MonitorMode,
+  type Obstacle,
   type PartyState,
   type QueueStatus,
   type TransferTarget,

@@ -81,6 +81,17 @@ test("a call is answered without a click only if its offer says so", (context) =
   assert.equal(phone.call?.state, "active");
 });
 
+test("a router that does not know assign is named as the cause", async (context) => {
+  const agent = start(context);
+  logIn();
+  const assigned = agent.assign("T-1", "u2");
+  const { id, ...command } = JSON.parse(FakeSocket.last.take()[0] ?? "");
+  assert.deepEqual(command, { type: "assign", ticket: "T-1", agent: "u2" });
+  const message = "type must be hello, token, status, accept, decline, put or remove";
+  FakeSocket.last.receive({ id, type: "error", code: "malformed", message });
+  await assert.rejects(assigned, { code: "unsupported" });
+});
+
 test("a node whose alive is 2 s late is left", async (context) => {
   const agent = start(context);
   logIn();

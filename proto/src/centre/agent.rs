@@ -1,5 +1,7 @@
 //! An agent's status and items, as the centre socket shows them. Times are Unix milliseconds.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -17,7 +19,27 @@ pub struct AgentState {
     /// How many offers in a row have not reached the agent's phone. Absent if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phone_failures: Option<u32>,
+    /// The channels on which an available agent gets no offers now. Absent if there are none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub obstacles: BTreeMap<String, MaybeKnown<Obstacle>>,
     pub items: Vec<MaybeKnown<Item>>,
+}
+
+/// Why an available agent gets no offers on a channel.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Obstacle {
+    /// The agent has the skills for no queue.
+    NoQueue,
+    /// All of the agent's queues, or their steps for this agent, are closed.
+    Closed,
+    /// The agent is at capacity.
+    Full,
+    /// The channel of an item that blocks this one.
+    BlockedBy(String),
+    /// The few seconds after an offer that was missed or has failed.
+    Paused,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +64,9 @@ pub struct Item {
     pub since: u64,
     pub until: Option<u64>,
     pub entered_at: u64,
+    /// When the talk with the customer began. A hold does not change it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answered_at: Option<u64>,
     /// The `CallSid`.
     pub call: Option<String>,
     /// The call's ID in CDRs and events.
@@ -60,7 +85,13 @@ pub struct Item {
     #[serde(default)]
     pub skip_wrap_up: bool,
     pub recording_paused: bool,
+    /// Absent unless the item is a call in progress at a node that reports it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capture: Option<Capture>,
     pub consulted_by: Option<String>,
+    /// The agent who has transferred the call. Absent if nobody has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transferred_by: Option<String>,
     /// The customer of an outbound call or a call-back.
     pub dial: Option<PartyState>,
     /// The SIP status with which that call has failed.
@@ -68,6 +99,20 @@ pub struct Item {
     pub dial_status: Option<u32>,
     pub consultation: Option<Consultation>,
     pub monitors: Vec<Monitor>,
+    /// The ticket that a supervisor has taken over, which the INVITE to the supervisor's phone named.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub taken_over: Option<String>,
+}
+
+/// What gets the audio of a call besides its parties.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Capture {
+    pub recorded: bool,
+    /// A media stream is open, as for a live transcript.
+    pub streamed: bool,
+    /// The agent or the calls API has paused both. Only a supervisor who barges hears the call.
+    pub paused: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -150,6 +195,7 @@ pub enum MonitorMode {
     Listen,
     Whisper,
     Barge,
+    TakeOver,
     Off,
 }
 

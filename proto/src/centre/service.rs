@@ -86,6 +86,8 @@ pub struct Put {
     pub admitted: bool,
     pub once: bool,
     pub skip_wrap_up: bool,
+    /// It occupies capacity, but stops no offers on other channels.
+    pub non_blocking: bool,
 }
 
 /// How a ticket is routed. `<Callback>` sends it to the service, which later puts it.

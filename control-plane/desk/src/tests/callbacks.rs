@@ -1,4 +1,4 @@
-//! Stored call-backs, and the audit rows of supervisors.
+//! Stored call-backs, and what supervisors do in calls.
 
 use desk_platform::mesh::submission::{self, Tickets as _};
 use desk_platform::{DAY, HOUR, MINUTE, now, rfc3339};
@@ -17,6 +17,7 @@ on_both!(
     a_call_back_keeps_to_the_customers_hours_and_expires,
     closing_time_takes_waiting_call_backs_from_the_router,
     a_repeated_event_of_a_supervisor_makes_one_audit_row,
+    a_call_lists_who_has_spoken_in_it_and_names_the_user_who_took_it_over,
     only_inbound_tickets_count_for_the_service_level,
 );
 
@@ -135,6 +136,25 @@ async fn a_repeated_event_of_a_supervisor_makes_one_audit_row(site: Site) {
     let mut rows = site.rows("audit").await;
     rows.retain(|row| row["action"] == "call.whisper");
     assert!(rows.len() == 1 && rows[0]["actor"] == "u1" && rows[0]["subject"] == call_id(1));
+}
+
+async fn a_call_lists_who_has_spoken_in_it_and_names_the_user_who_took_it_over(site: Site) {
+    let mut events = call(1, PHONE, MONDAY, &json!({ "agent": "u1.supervisor" }));
+    for (minutes, mode) in (1_u32..).zip(["listen", "whisper", "barge", "off", "take_over"]) {
+        let data = json!({
+            "tenant": "acme", "call_id": call_id(1), "supervisor": "u1.supervisor", "mode": mode,
+            "at": rfc3339(MONDAY + minutes * MINUTE),
+        });
+        events.push(event("ticket.monitored", mode, data));
+    }
+    site.receive(&events).await;
+    let read = site.api.get(&format!("/v1/calls/{}", call_id(1))).await;
+    let listed = [(2_u32, "whisper"), (3, "barge"), (5, "take_over")].map(|(minutes, mode)| {
+        json!({ "at": MONDAY + minutes * MINUTE, "supervisor": "u1", "mode": mode })
+    });
+    assert_eq!(read["interventions"], json!(listed));
+    assert_eq!(read["call"]["tickets"][0]["agent"], "u1");
+    assert_eq!(site.rows("wrap_up").await[0]["agent"], "u1");
 }
 
 async fn only_inbound_tickets_count_for_the_service_level(site: Site) {

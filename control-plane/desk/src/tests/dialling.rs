@@ -1,15 +1,18 @@
 //! What desk tells an agent's phone about a number.
 
-use desk_platform::{MINUTE, SECOND, now, rfc3339};
+use desk_platform::{MINUTE, SECOND, advance_clock, now, rfc3339};
 use serde_json::{Value, json};
 
 use super::contacts::import;
+use super::inbox::Stream;
 use super::site::{OTHER_PHONE, PHONE, Site, call, call_id, event};
 
 on_both!(
     an_unreadable_number_has_a_cause_that_pages_translate,
     every_kind_of_refusal_is_found_before_a_call,
     only_the_failure_that_returned_the_caller_explains_a_transfer,
+    a_direct_call_is_listed_without_a_customers_number,
+    an_open_page_learns_of_a_new_capacity_and_of_a_changed_number,
 );
 
 async fn an_unreadable_number_has_a_cause_that_pages_translate(site: Site) {
@@ -76,4 +79,47 @@ async fn only_the_failure_that_returned_the_caller_explains_a_transfer(site: Sit
         assert_eq!(found["status"], shown, "{to} at {ended}");
     }
     assert_eq!(site.rows("call").await.len(), 1);
+}
+
+async fn a_direct_call_is_listed_without_a_customers_number(site: Site) {
+    let (anna, annas_page) = site.user("anna", json!({ "roles": ["agent"] })).await;
+    let (ben, bens_page) = site.user("ben", json!({ "roles": ["agent"] })).await;
+    let began = now();
+    for (page, number, is_answered, is_over) in [
+        (&annas_page, "112", false, false),
+        (&annas_page, "112", true, false),
+        (&bens_page, &PHONE[1..], false, true),
+        (&annas_page, "112", true, true),
+        (&annas_page, "112", false, false),
+    ] {
+        let report = json!({ "number": number, "is_answered": is_answered, "is_over": is_over });
+        page.send("PUT /v1/me/direct-calls/one", report).await.ok();
+        advance_clock(MINUTE);
+    }
+    let list = async |query: &str| {
+        let minute = |time: &Value| Some((time.as_i64()? - began.as_millis()) / 60_000);
+        let calls = site.api.items(&format!("/v1/direct-calls?{query}")).await;
+        Vec::from_iter(calls.iter().map(|call| {
+            let times = ["started_at", "answered_at", "ended_at"].map(|key| minute(&call[key]));
+            json!([call["agent"], call["short_code"], times])
+        }))
+    };
+    let expected = [json!([ben, null, [2, null, 2]]), json!([anna, "112", [0, 1, 3]])];
+    assert_eq!(list("").await, expected);
+    assert_eq!(list(&format!("agent={anna}")).await, expected[1..]);
+    assert_eq!(list(&format!("from={}", (began + MINUTE).as_millis())).await, expected[..1]);
+    assert!(!site.everything().await.contains(&PHONE[1..]));
+}
+
+async fn an_open_page_learns_of_a_new_capacity_and_of_a_changed_number(site: Site) {
+    let (anna, page) = site.user("anna", json!({ "roles": ["agent"] })).await;
+    let contact = site.contact(json!({ "phones": [PHONE] })).await;
+    let mut stream = Stream::open(&page, "").await;
+    let changed = json!({ "profile": { "phones": [OTHER_PHONE] } });
+    site.api.send(&format!("PUT /v1/contacts/{contact}"), changed).await.ok();
+    stream.until("profile", &contact).await;
+    let rights = json!({ "roles": ["agent", "administrator"], "capacity": { "email": 1 } });
+    let changed = json!({ "email": "anna@example.com", "name": "anna", "rights": rights });
+    site.api.send(&format!("PUT /v1/users/{anna}"), changed).await.ok();
+    stream.until("user", &anna).await;
 }

@@ -57,7 +57,9 @@ async fn a_voicemail_is_queued_once_with_its_call_and_takes_no_reply(site: Site)
             &json!(1)
         ]
     );
-    assert_eq!(site.tickets::<Conversations>().await.len(), 1);
+    let [ticket] = &site.tickets::<Conversations>().await[..] else { panic!("not one ticket") };
+    let put = Conversations::describe(&site.desk, ticket).await.unwrap().unwrap();
+    assert!(put.non_blocking, "its owner's phone must ring");
     let message = site.messages(&id, "inbound").await.remove(0);
     assert_eq!(message["call_id"], call_id(1));
     let file = format!("GET /v1/messages/{}/attachments/0", message["id"].as_str().unwrap());

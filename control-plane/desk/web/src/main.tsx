@@ -33,6 +33,7 @@ import { followChanges } from "./platform/stream";
 import { cases } from "./records/cases/routes";
 import { contacts } from "./records/contacts/routes";
 import { runPhone } from "./records/tickets/phone";
+import { runSupervision } from "./records/tickets/supervision";
 
 const RETRY_MS = 2000;
 
@@ -210,5 +211,6 @@ render(<App />, document.body);
 if (!isTestCaller) {
   followChanges();
   runPhone();
+  runSupervision();
 }
 start();

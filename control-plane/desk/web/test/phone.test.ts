@@ -3,12 +3,14 @@ import { test } from "node:test";
 import type { Agent, Item } from "voxmesh";
 import { followAvailability, forgetPause } from "../src/records/tickets/availability";
 import { failureOfDirectCall, failureOfItems } from "../src/records/tickets/failures";
+import { isHandedOver } from "../src/records/tickets/items";
 import {
   isEmergencyNumber,
   literalNumber,
   plainNumber,
   shortCode,
 } from "../src/records/tickets/numbers";
+import { callObstacleOf } from "../src/records/tickets/readiness";
 import { INITIAL, reduce } from "../src/records/tickets/state";
 
 const NUMBER = "+493023125901";
@@ -124,6 +126,65 @@ test("a direct call and a lost microphone pause the offers, but end no break", a
   assert.equal(await statusAfter({}), "direct_call");
   assert.equal(await statusAfter({ call: { state: "ended" } }), "direct_call", "logging out");
   await setStatus("away", "Meal");
-  assert.equal(await statusAfter({ call: { state: "calling" } }), "Meal");
+  assert.equal(await statusAfter({ call: { state: "calling" } }), "direct_call");
   assert.equal(await statusAfter({ call: { state: "ended" } }), "Meal");
+  await setStatus("offline");
+  assert.equal(await statusAfter({ call: { state: "active" } }), "direct_call");
+  assert.equal(await statusAfter({ call: { state: "ended" } }), "offline");
+});
+
+test("each cause that keeps calls from ringing is named", () => {
+  const causeOf = (state: object, phone: object = {}, more: object = {}) => {
+    const agent = {
+      isConnected: true,
+      state: { status: "available", items: [], ...state },
+      phone: { state: "ready", ...phone },
+      ...more,
+    };
+    return callObstacleOf(agent as unknown as Agent, true);
+  };
+  const obstacle = (voice: unknown) => ({ obstacles: { voice } });
+  const call = (state: string) => ({ items: [{ channel: "voice", state }], ...obstacle("full") });
+  const cases: [string | null, object, object?, object?][] = [
+    [null, { items: [{ channel: "chat", state: "active" }] }],
+    [null, {}, { state: "other_tab", otherTab: {} }],
+    ["no_microphone", {}, { state: "other_tab", otherTab: { error: { code: "no_microphone" } } }],
+    ["not_connected", {}, { error: { code: "unreachable" } }],
+    ["not_connected", {}, {}, { error: { code: "token_expired" } }],
+    ["connecting", {}, { state: "connecting" }],
+    ["connecting", {}, {}, { isConnected: false }],
+    ["status", { status: "away", reason: "Meal" }],
+    ["missed", { status: "away", reason: "missed" }],
+    ["call", {}, { call: { state: "active" } }],
+    ["call", call("held")],
+    ["wrap_up", call("wrap_up")],
+    ["chat", obstacle({ blocked_by: "chat" })],
+    ["email", obstacle({ blocked_by: "email" })],
+    ["no_queue", obstacle("no_queue")],
+    ["closed", obstacle("closed")],
+    ["paused", obstacle("paused")],
+    ["busy", obstacle("of_a_newer_node")],
+  ];
+  for (const [cause, ...given] of cases)
+    assert.equal(causeOf(...given), cause, JSON.stringify(given));
+  assert.equal(callObstacleOf(undefined, false), "no_capacity");
+});
+
+test("a note is due when somebody else gets the call, and not when the call only ends", () => {
+  const item = (state: string, more: object = {}) =>
+    ({ state, kind: "inbound", monitors: [], ...more }) as unknown as Item;
+  const consulting = item("held", { consultation: { state: "active" } });
+  const cases: [boolean, Item, Item?][] = [
+    [true, item("active"), consulting],
+    [true, consulting, item("wrap_up")],
+    [true, consulting],
+    [true, item("active", { kind: "consultation" })],
+    [true, item("active", { monitors: [{ mode: "barge" }] }), item("wrap_up")],
+    [true, item("recovering")],
+    [false, consulting, consulting],
+    [false, item("active"), item("wrap_up")],
+    [false, item("active")],
+  ];
+  for (const [isDue, before, after] of cases)
+    assert.equal(isHandedOver(before, after), isDue, JSON.stringify([before, after]));
 });

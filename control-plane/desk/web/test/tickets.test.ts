@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Item } from "voxmesh";
 import { agentsOf, outcomesOf, partsOf, waitOf } from "../src/records/calls/tickets";
-import { type Action, INITIAL, reduce, startOf } from "../src/records/tickets/state";
+import { type Action, INITIAL, reduce } from "../src/records/tickets/state";
 
 const item = (fields: Partial<Item>) =>
   ({
@@ -16,20 +16,6 @@ const item = (fields: Partial<Item>) =>
 
 const items = (...items: Item[]): Action => ({ type: "items", items });
 const run = (...actions: Action[]) => actions.reduce(reduce, INITIAL);
-
-test("a call keeps its start through a hold and a chat, but not into its wrap-up", () => {
-  const held = item({ state: "held", since: 20 });
-  const resumed = item({ since: 30 });
-  const chat = item({ ticket: "chat", channel: "chat", since: 25 });
-  const state = run(items(item({})), items(chat, held), items(chat, resumed));
-  const later = [held, resumed, item({ state: "wrap_up", since: 40 })];
-  assert.deepEqual(
-    later.map((one) => startOf(state, one)),
-    [10, 10, 40],
-  );
-  const next = item({ ticket: "CA6c-1", since: 50 });
-  assert.equal(startOf(reduce(state, items(next)), next), 50);
-});
 
 test("a direct call starts when it is first active", () => {
   const active = (id: string, now: number): Action => ({ type: "direct call", id, now });
@@ -70,4 +56,20 @@ test("a transferred call has both agents, both outcomes and both waits", () => {
   assert.equal(waitOf(call), 19_000);
   const { at, transferredBy } = partsOf(call)[2] ?? {};
   assert.deepEqual([at, transferredBy], [66_000, "anna"]);
+});
+
+test("a warm transfer adds no wait, and its agent's part ends after the talk", () => {
+  const part = { kind: "inbound", result: "answered", ended_by: "transfer", hold_ms: 0 };
+  const call = {
+    tickets: [
+      { ...part, entered_at: 0, wait_ms: 10, talk_ms: 60 },
+      { ...part, entered_at: 30, wait_ms: 20, talk_ms: 50, is_warm_transfer: true },
+      { ...part, entered_at: 100, wait_ms: 5, talk_ms: 10 },
+    ],
+  } as Parameters<typeof waitOf>[0];
+  assert.equal(waitOf(call), 15);
+  assert.deepEqual(
+    partsOf(call).map(({ at }) => at),
+    [0, 70, 100],
+  );
 });

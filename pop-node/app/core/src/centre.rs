@@ -7,7 +7,7 @@ use pop_core::token::Claims;
 use pop_sip::sip::Status;
 use proto::centre::{AUTO_ANSWER, VOICE, events};
 pub use proto::centre::{
-    Congestion, Consultation, Monitor, MonitorMode, PartyState, TicketKind, TransferTarget,
+    Capture, Congestion, Consultation, Monitor, MonitorMode, PartyState, TicketKind, TransferTarget,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -45,6 +45,8 @@ pub struct Ticket {
     pub kind: TicketKind,
     /// The agent who asks for a consultation.
     pub consulted_by: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transferred_by: Option<String>,
     /// `None` for a ticket that is known only from an agent's `resume`.
     pub auto_answer: Option<bool>,
     /// Only a router has this and the following fields.
@@ -52,6 +54,8 @@ pub struct Ticket {
     pub conversation: Option<String>,
     #[serde(skip)]
     pub skips_wrap_up: bool,
+    #[serde(skip)]
+    pub is_non_blocking: bool,
     /// The call of a ticket that is known only from an agent's `resume`.
     #[serde(skip)]
     pub resumed_call_id: Option<String>,
@@ -123,6 +127,11 @@ pub struct CallTicket {
     pub failed_offer: Option<FailedOffer>,
     #[serde(default)]
     pub parties: Parties,
+    /// This and `capture` are set only in a `Put`, and not by nodes of 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub answered_at: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub capture: Option<Capture>,
     /// Its removal follows at once, so only a router that has the ticket needs this state.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_ending: bool,
@@ -142,6 +151,9 @@ pub struct Parties {
     /// The latest one, also when it is over.
     pub consultation: Option<Consultation>,
     pub monitors: Vec<Monitor>,
+    /// The previous ticket, while the agent is the supervisor who has taken it over.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub taken_over: Option<String>,
 }
 
 impl Parties {
@@ -336,7 +348,8 @@ pub enum Order {
         phone: Option<String>,
         mode: MonitorMode,
     },
-    /// Hangs up on the agent. A consulted guest takes over; otherwise the program goes on after its Enqueue.
+    /// Hangs up on the agent. A consulted guest or a supervisor who barges takes over; otherwise the
+    /// program goes on after its Enqueue.
     End,
     /// Ends this ticket, and makes a new one or dials.
     Transfer {
@@ -346,6 +359,16 @@ pub enum Order {
     Recover {
         phone: Option<String>,
     },
+}
+
+impl Order {
+    /// Returns whether the order always ends a ticket that an agent has answered.
+    pub(crate) const fn ends_ticket(&self) -> bool {
+        matches!(
+            self,
+            Self::End | Self::Transfer { .. } | Self::Monitor { mode: MonitorMode::TakeOver, .. }
+        )
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

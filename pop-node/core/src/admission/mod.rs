@@ -104,7 +104,8 @@ pub(crate) fn admit(
         identify(&mut request, &trunk);
     if let Some(claims) = &claims {
         // A page could write any name.
-        caller.name.clone_from(&claims.sub);
+        let name = claims.caller_name.as_ref().unwrap_or(&claims.sub);
+        caller.name = name.chars().take(crate::caller::NAME_MAX).collect();
     }
     let plan = DialPlan::of(&trunk);
     let dialled = plan.find_called(&request);

@@ -25,7 +25,7 @@ pub use self::write::CallerPresentation;
 
 const REMOTE_PARTY_ID: &str = "Remote-Party-ID";
 /// Maximum number of characters of a display name that are passed on.
-const NAME_MAX: usize = 64;
+pub(crate) const NAME_MAX: usize = 64;
 /// The limit is for the signatures, and for the Geolocation headers. A setup between POPs may have 64 KiB.
 const CARRIED_BYTES_MAX: usize = 8_192;
 

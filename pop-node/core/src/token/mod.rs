@@ -52,6 +52,9 @@ pub struct Claims {
     /// The agent must not learn callers' numbers.
     #[serde(default)]
     pub mask: bool,
+    /// The display name of the user's calls, in place of `sub`. Empty: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub caller_name: Option<String>,
 }
 
 /// Released versions accept any `iat`, because they ignore it.

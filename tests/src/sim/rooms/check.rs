@@ -9,8 +9,8 @@ use serde_json::Value;
 use super::phones::{self, AGENTS, CUSTOMERS, Call, EXPERT, PHONES, SUPERVISOR};
 use super::{STEP, World, pages};
 
-pub const STAGES: [&str; 8] =
-    ["consulting", "three-way", "listen", "whisper", "barge", "outbound", "callback", "recovering"];
+pub const STAGES: [&str; 9] =
+    ["consulting", "three-way", "listen", "whisper", "barge", "taken over", "outbound", "callback", "recovering"];
 /// A call is not guarded before its answer has reached its guardian, and its CDR waits for the other leg.
 const UNGUARDED: Duration = Duration::from_secs(1);
 /// A hang-up passes a lost POP only after the takeover.
@@ -50,7 +50,10 @@ impl World {
             let labels = [self.pages[SUPERVISOR].monitor_mode(item), &item["kind"], &item["state"]];
             let labels = labels.map(|label| label.as_str().unwrap_or_default());
             for stage in STAGES {
-                if labels.contains(&stage) || is_joined && stage == consultation {
+                if labels.contains(&stage)
+                    || is_joined && stage == consultation
+                    || item["taken_over"].is_string() && stage == "taken over"
+                {
                     *counts.entry(stage).or_default() += 1;
                 }
             }

@@ -1,5 +1,5 @@
 //! A contact centre on the real cores of three POPs and three application nodes, with audio. People consult,
-//! supervise, dial and confer at random, and meanwhile hang up, reload, and lose POPs and nodes.
+//! supervise, take over, dial and confer at random, and meanwhile hang up, reload, and lose POPs and nodes.
 #![allow(clippy::indexing_slicing, reason = "a missing field of JSON reads as null")]
 
 mod check;
@@ -141,7 +141,12 @@ impl World {
             json!({ "number": phones::number(EXPERT) }),
         ]);
         let mode = self.pick(&["listen", "whisper", "whisper", "off", "barge", "barge"]);
-        let mode = if mode == "barge" && !self.may_barge { "listen" } else { mode };
+        let is_monitored = !self.pages[SUPERVISOR].monitor_mode(&item).is_null();
+        let mode = match mode {
+            "barge" if !self.may_barge => "listen",
+            "off" | "listen" if self.may_barge && is_monitored => "take_over",
+            mode => mode,
+        };
         let (user, mut command) = match (self.rng.below(12), check::is_consulting(&item)) {
             (0..3, _) => (SUPERVISOR, json!({ "type": "monitor", "mode": mode })),
             (3, _) => (agent, json!({ "type": "hold", "on": item["state"] == "active" })),

@@ -75,6 +75,10 @@ fn an_agent_reaches_911_is_warned_of_a_listed_number_and_learns_why_a_transfer_f
         inspect(&page, "desk-phone-direct").await?;
         click(&page, "End call").await?;
         await_status(&page, "Available").await?;
+        go(&page, "/calls").await?;
+        shows(&page, r"Call a number.*other direct calls.*911\s+you\s+Answered").await?;
+        inspect(&page, "desk-direct-calls").await?;
+        go(&page, "/").await?;
 
         dial(&page, UNKNOWN).await?;
         shows(&page, r"0149 is not a number that this phone can reach. \(SIP 404\)").await?;

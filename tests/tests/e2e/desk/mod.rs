@@ -1,6 +1,7 @@
 //! `desk` with real nodes, browsers, databases and an ERP.
 
 pub(crate) mod administration;
+mod blending;
 mod bot_page;
 mod callbacks;
 pub(crate) mod campaigns;
@@ -36,6 +37,7 @@ mod screening;
 mod search;
 mod setup;
 mod speech;
+mod supervision;
 mod team;
 mod telephony;
 pub(crate) mod test_call;

@@ -13,7 +13,7 @@ use crate::console::pages::{inspect, load_axe};
 pub(super) const PAGES: [[&str; 4]; 12] = [
     ["live", "/live", r"support.*Agents.*you", "support"],
     ["contacts", "/contacts", "Erika Mustermann", "There are no contacts yet"],
-    ["reports", "/reports", r"Offered\s+1\s+1 answered", "No call has ended"],
+    ["reports", "/reports", r"Incoming calls\s+1\s+1 answered", "No call has ended"],
     ["quality", "/quality", "No conversation has been scored", "No conversation has been scored"],
     ["erasures", "/privacy", "Nobody has been erased", "Nobody has been erased"],
     ["audit", "/privacy/audit", "note.create", "login.link"],

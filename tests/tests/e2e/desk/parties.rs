@@ -15,6 +15,7 @@ use tests::desk::{Api, Callers, HOTLINE, TIMEOUT, init, start_mesh};
 
 use super::callbacks::{ask_for_callback, connect_with_callbacks};
 use super::page::{click, open, submit};
+use super::supervision::{self, supervise};
 use crate::console::pages::inspect;
 use crate::demo::RECORD;
 use crate::run;
@@ -22,7 +23,7 @@ use crate::run;
 const FIRST: &str = "+12025550147";
 const SECOND: &str = "+12025550148";
 const EXPERT: &str = "+12025550149";
-const CUSTOMER_HZ: u16 = 1_100;
+pub(super) const CUSTOMER_HZ: u16 = 1_100;
 const EXPERT_HZ: u16 = 1_700;
 
 #[test]
@@ -40,6 +41,7 @@ fn a_callback_keeps_its_place_and_is_consulted_supervised_and_handed_over() {
         let rights = json!({ "roles": ["agent"], "dial": ["+1202"], "skills": { "lang.en": 1 } });
         let user = json!({ "email": "day@example.com", "name": "Day shift", "rights": rights });
         api.post("/v1/users", &user).await?;
+        supervision::add_team_lead(&api).await?;
         let callers = Callers::start(mesh, "iad1")?;
         callers.agent.add_tone(FIRST, TonePhone::new(CUSTOMER_HZ));
         callers.agent.add_tone(EXPERT, TonePhone::new(EXPERT_HZ));
@@ -73,6 +75,11 @@ fn a_callback_keeps_its_place_and_is_consulted_supervised_and_handed_over() {
         has_loaded(&supervisor, r"Outbound, answered\s+2\b.*Asked for a call-back\s+1").await?;
         inspect(&supervisor, "desk-reports-outbound").await?;
 
+        desk.record(mesh, "acme", "eu").await?;
+        let lead = supervision::log_in_team_lead(&desk, &second_browser).await?;
+        callers.dial_with(FIRST, HOTLINE, Codec::Pcmu);
+        supervision::take_over_twice(lead, &agent, &api).await?;
+
         callers.dial_with(FIRST, HOTLINE, Codec::Pcmu);
         agent.click(".button.answer").await?;
         go(&supervisor, "/live").await?;
@@ -82,7 +89,10 @@ fn a_callback_keeps_its_place_and_is_consulted_supervised_and_handed_over() {
         let successor = json!({ "email": "it@example.com", "name": "IT", "rights": rights });
         api.post("/v1/users", &successor).await?;
         withdraw(mesh, &api, "you", json!({ "roles": ["privacy_officer"] })).await?;
-        let has_ended = |log: &Value| log.to_string().matches("call.monitor_end").count() == 2;
+        let has_ended = |log: &Value| {
+            let newest = |action| log.to_string().find(action).unwrap_or(usize::MAX);
+            newest("call.monitor_end") < newest("call.listen")
+        };
         api.wait_until("/v1/audit", has_ended).await?;
         withdraw(mesh, &api, "Day shift", json!({ "roles": ["agent"], "is_disabled": true }))
             .await?;
@@ -121,7 +131,7 @@ async fn await_calls(phones: &Agent, numbers: &[&str]) -> Result<()> {
 }
 
 /// `element` is the id of the page's audio element.
-async fn hear(page: &Page, element: &str, hz: u16) -> Result<()> {
+pub(super) async fn hear(page: &Page, element: &str, hz: u16) -> Result<()> {
     let record = RECORD.replace("speaker", element).replace("144000", "48000");
     eventually(&format!("the page plays {hz} Hz"), TIMEOUT, async || {
         let sound: Vec<i16> = page.eval(&record).await.unwrap_or_default();
@@ -129,19 +139,6 @@ async fn hear(page: &Page, element: &str, hz: u16) -> Result<()> {
         Ok((frames.count() >= 25).then_some(()))
     })
     .await
-}
-
-async fn supervise(supervisor: &Page, agent: &Page) -> Result<()> {
-    click(supervisor, "Listen").await?;
-    hear(supervisor, "monitor", CUSTOMER_HZ).await?;
-    click(supervisor, "Whisper").await?;
-    shows(agent, "you is whispering").await?;
-    inspect(supervisor, "desk-monitor").await?;
-    inspect(agent, "desk-whisper").await?;
-    click(supervisor, "Barge").await?;
-    shows(agent, "you has joined the call").await?;
-    click(supervisor, "Off").await?;
-    agent.wait_for("!document.body.innerText.includes('has joined')").await
 }
 
 async fn consult_and_hand_over(agent: &Page) -> Result<()> {

@@ -115,11 +115,11 @@ async fn take_call_without_the_erp_and_desk(
     })
     .await?;
     // The page polls every 30 s, and its first answer may be older than those events.
-    shows(page, "Offered").await?;
+    shows(page, "Incoming calls").await?;
     go(page, "/account").await?;
     shows(page, "Log out").await?;
     go(page, "/reports").await?;
-    shows(page, r"Offered\s+1\s+1 answered").await?;
+    shows(page, r"Incoming calls\s+1\s+1 answered").await?;
     go(page, "/").await?;
     shows(page, "Ordered two headsets").await?;
     fill(page, ".composer select", "Sale").await?;

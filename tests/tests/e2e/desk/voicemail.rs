@@ -10,7 +10,8 @@ use serde_json::json;
 use tests::console::{go, shows};
 use tests::desk::{CUSTOMER, HOTLINE, TIMEOUT, init, start_mesh};
 
-use super::page::{click, open, open_row};
+use super::blending::await_card;
+use super::page::{choose_in_user_menu, click, open, open_row};
 use crate::console::pages::inspect;
 use crate::run;
 
@@ -80,6 +81,9 @@ fn an_uploaded_prompt_plays_without_desk_and_the_voicemail_reaches_the_inbox() {
         let seconds: f64 =
             page.eval(&format!("{PLAY}(document.querySelector('.thread audio'))")).await?;
         ensure!(seconds > 1.0, "the voicemail has {seconds} s");
+        choose_in_user_menu(&page, "Available").await?;
+        click(&page, "Accept").await?;
+        await_card(&page, "Calls on.*1 of 3").await?;
         click(&page, "Show the call").await?;
         page.wait_for("location.pathname.startsWith('/calls/')").await
     });

@@ -152,6 +152,7 @@ async fn call(agent: &Page, carrier: &mut Pbx, number: &str, caller_id: &str) ->
     enter_number(agent, number).await?;
     let channel = carrier.event("Newchannel").await?;
     assert_eq!([&channel["Exten"], &channel["CallerIDNum"]], [number, caller_id]);
+    assert_eq!(channel["CallerIDName"], "<unknown>");
     shows(agent, &format!("Call with {number}")).await?;
     listen_and_hang_up(agent, carrier).await
 }

@@ -324,6 +324,8 @@ impl UserInput {
             db.run("DELETE FROM credential WHERE account_id = $1 AND kind = 'link'", args![id])
                 .await?;
         }
+        // The user's pages renew their token, which has the skills and capacities.
+        db.mark_changed_as("user", id);
         // Only administrators can create tokens, and those may have any scope.
         if stored.rights.is_administrator() && !self.rights.is_administrator() {
             super::credentials::revoke_tokens_of(db, id).await?;

@@ -14,12 +14,13 @@ use serde_json::{Value, json};
 use super::hosts::Sockets;
 use crate::config::read_secret;
 use crate::http::{Context, Empty, NoParams};
+use crate::roles::Scope;
 use crate::{Desk, HOUR, now};
 
 /// Pages renew every five minutes, so agents go on working for almost this long without desk.
 pub(super) const LIFETIME: Duration = HOUR;
 /// A supervisor who also takes calls has two phones, and the newest registration of a subject wins.
-pub const SUPERVISOR_SUFFIX: &str = ".supervisor";
+pub(super) const SUPERVISOR_SUFFIX: &str = ".supervisor";
 /// In the token of each agent who may read minors.
 pub const MINORS_SKILL: &str = "desk.minors";
 
@@ -39,6 +40,11 @@ struct IceServer {
     urls: Vec<String>,
     username: String,
     credential: String,
+}
+
+/// Returns the id of the user whose agent's or supervisor's token has this subject.
+pub fn user_of(subject: &str) -> &str {
+    subject.strip_suffix(SUPERVISOR_SUFFIX).unwrap_or(subject)
 }
 
 pub fn sign(desk: &Desk, subject: &str, mut claims: Value) -> Result<String> {
@@ -89,11 +95,19 @@ pub(super) async fn for_agent(cx: Context, _: NoParams, _: Empty) -> Result<Mesh
     login(
         &cx,
         &user.id,
-        json!({ "role": "agent", "skills": skills, "capacity": rights.capacity, "dial": rights.dial, "mask": rights.is_outsourced }),
+        json!({
+            "role": "agent", "skills": skills, "capacity": rights.capacity, "dial": rights.dial,
+            "mask": rights.is_outsourced,
+            // A carrier would otherwise show the user's id.
+            "caller_name": "",
+        }),
     )
 }
 
 pub(super) async fn for_supervisor(cx: Context, _: NoParams, _: Empty) -> Result<MeshLogin> {
-    let subject = format!("{}{SUPERVISOR_SUFFIX}", cx.principal.user()?.id);
-    login(&cx, &subject, json!({ "role": "supervisor" }))
+    let user = cx.principal.user()?;
+    let subject = format!("{}{SUPERVISOR_SUFFIX}", user.id);
+    // For transfers of a call that was taken over.
+    let dial = Vec::from_iter(user.rights.dial.iter().filter(|_| cx.principal.has(Scope::Phone)));
+    login(&cx, &subject, json!({ "role": "supervisor", "dial": dial }))
 }

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use desk_platform::events::publish;
 use desk_platform::http::limits::{read_body, trust};
-use desk_platform::mesh::tokens::SUPERVISOR_SUFFIX;
+use desk_platform::mesh::tokens::user_of;
 use desk_platform::mesh::{self, Time, timestamp};
 use desk_platform::store::{Db, args};
 use desk_platform::{Desk, audit, telemetry, webhooks};
@@ -128,7 +128,9 @@ pub async fn store(desk: &Desk, event: &Event) -> Result<bool> {
             store_ticket(desk, &mut db, ticket, TicketEnd::deserialize(data)?).await?;
         }
         TICKET_WRAPPED => {
-            wrap_up::store(desk, &mut db, &events::TicketWrapped::deserialize(data)?).await?;
+            let mut wrapped = events::TicketWrapped::deserialize(data)?;
+            wrapped.agent = user_of(&wrapped.agent).to_owned();
+            wrap_up::store(desk, &mut db, &wrapped).await?;
         }
         TICKET_MONITORED => {
             let call_id = call_id.ok_or_else(|| serde_json::Error::missing_field("call_id"))?;
@@ -173,6 +175,7 @@ async fn store_ticket(
     db.lock(&id).await?;
     let call_id = ticket.call.call_id.as_deref().map(CallId::from);
     let TicketEnd { result, ended_by, agent, .. } = end;
+    let agent = agent.map(|subject| user_of(&subject).to_owned());
     let sql = "INSERT INTO ticket (id, call_id, queue, language, target_s, entered_at, result, ended_by, agent, wait_ms, talk_ms, hold_ms, kind, channel, queued_at, wait_ended_at) \
                VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16) ON CONFLICT (id) DO UPDATE SET target_s = $5, \
                call_id = COALESCE(ticket.call_id, $2), \
@@ -226,12 +229,11 @@ async fn store_failed_offers(
 
 async fn audit_monitoring(db: &mut Db, event: &str, call: &str, report: Monitoring) -> Result<()> {
     let Monitoring { supervisor, mode, at, .. } = &report;
-    let actor = supervisor.strip_suffix(SUPERVISOR_SUFFIX).unwrap_or(supervisor);
     let action = match mode.known() {
         Some(MonitorMode::Off) => "call.monitor_end".to_owned(),
         _ => format!("call.{}", name_of(mode)),
     };
-    audit::add_once(db, event, timestamp(at.0), [actor, &action, call]).await
+    audit::add_once(db, event, timestamp(at.0), [user_of(supervisor), &action, call]).await
 }
 
 /// After a change of router, an interval may be reported again with a later end.

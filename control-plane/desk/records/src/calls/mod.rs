@@ -14,11 +14,12 @@ use proto::e164::E164;
 use serde::Deserialize;
 use serde_json::Value;
 
-use self::events::{CallCreated, CallEnded, TicketEnded, TicketLost, TicketWrapped};
+use self::events::{CallCreated, CallEnded, CallOutcomeStored, TicketEnded, TicketLost, TicketWrapped};
 use crate::contacts::{Contact, Person, Profile, find_by_phone, phone_hash};
 use crate::ids::{CallId, ContactId};
 use crate::recordings;
 
+mod direct;
 pub mod events;
 pub mod intake;
 pub mod reconcile;
@@ -36,10 +37,12 @@ pub fn register(app: &mut App) {
     app.webhook::<TicketWrapped>("ticket.wrapped");
     app.routes(wrap_up::routes);
     app.routes(transfers::routes);
+    app.routes(direct::routes);
+    app.tables(Treatment::Impersonal, &["direct_call"]);
     app.routes(test_calls::routes);
     app.on::<TicketEnded>(wrap_up::apply_early);
     app.on::<Tick>(mark_lost_tickets);
-    app.tables(Treatment::Impersonal, &["agent_interval", "test_call"]);
+    app.tables(Treatment::Impersonal, &["agent_interval", "rejected_call", "test_call"]);
     let fix = "store the menu with --events-url and desk's secret, call it, and see meshctl doctor";
     app.check("events", Level::Warning, fix, |desk| Box::pin(check_events(desk)));
 }
@@ -95,6 +98,7 @@ pub struct CallReport {
     #[serde(default)]
     status: Value,
     congestion: Option<String>,
+    outcome: Option<String>,
     stir: Option<Stir>,
     screening: Option<Screening>,
 }
@@ -111,7 +115,7 @@ struct Screening {
 }
 
 impl CallReport {
-    /// Returns whether screening has rejected the call. Desk stores it only if it knows the caller.
+    /// Returns whether screening has rejected the call. Of an unknown caller, desk keeps only the id and the time.
     pub fn is_screened(&self) -> bool {
         self.cause.as_deref() == Some("screened")
     }
@@ -137,7 +141,10 @@ pub async fn store_call(
             let known = find_by_phone(&desk.keys, db, number).await?;
             // This waits for an erasure that is running.
             let known = Contact::lock(db, &known.unwrap_or_default()).await?;
-            let Some(Contact { id, .. }) = known else { return Ok(None) };
+            let Some(Contact { id, .. }) = known else {
+                let sql = "INSERT INTO rejected_call (id, started_at) VALUES ($1, $2) ON CONFLICT DO NOTHING";
+                return db.run(sql, args![call_id, *started]).await.map(|_| None);
+            };
             Some(id)
         }
         None => find_or_create_contact(desk, db, customer, *started).await?,
@@ -165,6 +172,10 @@ pub async fn store_call(
     if let Some(status) = report.status.as_str().filter(|_| matches!(source, Source::ProgramEnd)) {
         let sql = "UPDATE call SET status = $2, congestion = $3 WHERE id = $1";
         db.run(sql, args![call_id, status, &report.congestion]).await?;
+    }
+    let sql = "UPDATE call SET outcome = $2 WHERE id = $1 AND outcome IS NULL";
+    if report.outcome.is_some() && db.run(sql, args![call_id, &report.outcome]).await? > 0 {
+        publish(desk, db, CallOutcomeStored { call_id: call_id.clone() }).await?;
     }
     if known.is_none() {
         recordings::follow_contact(desk, db, call_id).await?;

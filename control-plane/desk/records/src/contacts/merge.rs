@@ -81,6 +81,7 @@ pub(super) async fn link(
     publish(desk, db, ContactMerged { contact_id: source.id.clone(), into: target.id.clone() })
         .await?;
     db.mark_changed(&source.id);
+    super::mark_profiles_changed(db, [&source.id, &target.id]);
     audit::add(db, actor, "contact.merge", &source.id).await
 }
 
@@ -102,5 +103,6 @@ pub(super) async fn undo(cx: Context, Id { id }: Id<ContactId>, _: Empty) -> Res
     publish(&cx, &mut db, ContactUnmerged { contact_id: id.clone(), from: person.root.id.clone() })
         .await?;
     db.mark_changed(&person.root.id);
+    super::mark_profiles_changed(&mut db, [&id, &person.root.id]);
     cx.commit(db, "contact.unmerge", &id).await
 }

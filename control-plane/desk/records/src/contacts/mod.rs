@@ -288,6 +288,8 @@ impl Contact {
         )
         .await?;
         emails::store(keys, db, self, &profile.emails, claimed_emails).await?;
+        let root = self.root_id(db).await?;
+        mark_profiles_changed(db, [id, &root]);
         crate::search::mark_stale(db, "contact", id).await?;
         let identifiers = profile.phones.iter().map(|phone| args![phone_hash(keys, phone), id]);
         db.insert("identifier (id, contact_id)", identifiers.collect()).await?;
@@ -472,4 +474,9 @@ impl Person {
         }
         Ok(profile)
     }
+}
+
+/// Makes open pages read a name and addresses again. That is audited, so they do not on every change of a contact.
+fn mark_profiles_changed(db: &mut Db, ids: [&ContactId; 2]) {
+    ids.into_iter().for_each(|id| db.mark_part_changed("profile", id));
 }

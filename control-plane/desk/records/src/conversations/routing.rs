@@ -167,6 +167,8 @@ impl Tickets for Conversations {
             state: is_active.then_some(PutState::Active),
             // A conversation gets its disposition when it is closed.
             skip_wrap_up: true,
+            // Nobody waits on the line for these, so the agent's phone goes on ringing.
+            non_blocking: [channel::VOICEMAIL, channel::CALL].contains(&row.kind.as_str()),
             ..Put::default()
         }))
     }

@@ -17,7 +17,7 @@ use desk_platform::roles::Scope;
 use desk_platform::store::{Cell, Db, args, placeholders};
 use desk_platform::{App, Timestamp, new_id, now, redaction};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::cases::{CaseSummary, summaries};
 use crate::confinement::Record;
@@ -29,6 +29,7 @@ use crate::search::mark_stale;
 
 const NOTE_CHARS_MAX: usize = 10_000;
 const NOTES_OF_CALL_MAX: i64 = 200;
+const INTERVENTIONS_MAX: i64 = 200;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct Call {
@@ -75,12 +76,25 @@ pub struct Ticket {
     pub hold_ms: i64,
     pub wrap_ms: i64,
     pub disposition: Option<String>,
+    /// Its agent has taken the call over from a colleague, so the caller has not waited in the queue.
+    #[serde(deserialize_with = "read_flag")]
+    pub is_warm_transfer: bool,
+}
+
+/// In a flattened struct, serde does not take a row's integer for a `bool`.
+fn read_flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+    Ok(i64::deserialize(deserializer)? != 0)
 }
 
 /// The wrap-up time and the disposition of the ticket `t`.
 pub const WRAP_MS: &str =
     "(SELECT CAST(COALESCE(SUM(wrap_ms), 0) AS BIGINT) FROM wrap_up WHERE ticket_id = t.id)";
 pub const DISPOSITION: &str = "(SELECT MAX(code) FROM wrap_up WHERE ticket_id = t.id)";
+/// 1 if the ticket `t` was answered before the previous agent left, and else 0.
+pub const IS_WARM_TRANSFER: &str = "CASE WHEN t.kind = 'inbound' AND t.result = 'answered' AND EXISTS (\
+    SELECT 1 FROM ticket AS previous WHERE previous.call_id = t.call_id AND previous.ended_by = 'transfer' \
+    AND previous.wait_ended_at < t.wait_ended_at \
+    AND t.wait_ended_at <= previous.wait_ended_at + previous.talk_ms + previous.hold_ms) THEN 1 ELSE 0 END";
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct Recording {
@@ -110,7 +124,7 @@ pub struct Note {
 pub enum Entry {
     Call(Call),
     Note(Note),
-    Conversation(ConversationView),
+    Conversation(Box<ConversationView>),
     Case(CaseSummary),
 }
 
@@ -139,7 +153,8 @@ async fn add_details(db: &mut Db, calls: Vec<&mut Call>) -> Result<()> {
     let is_listed = format!("call_id IN ({})", placeholders(1, count));
     let sql = format!(
         "SELECT id, call_id, queue, kind, language, entered_at, result, ended_by, agent, wait_ms, talk_ms, hold_ms, \
-         {WRAP_MS} AS wrap_ms, {DISPOSITION} AS disposition FROM ticket AS t WHERE {is_listed} ORDER BY entered_at, id"
+         {WRAP_MS} AS wrap_ms, {DISPOSITION} AS disposition, {IS_WARM_TRANSFER} AS is_warm_transfer \
+         FROM ticket AS t WHERE {is_listed} ORDER BY entered_at, id"
     );
     for ticket in db.all::<Ticket>(&sql, ids.clone()).await? {
         if let Some(call) = ticket.call_id.as_ref().and_then(|id| calls.get_mut(id)) {
@@ -205,7 +220,7 @@ pub async fn page(
     let notes = open_notes(cx, person, db.all(&sql, args).await?)?;
     let mut items: Vec<_> =
         calls.into_iter().map(Entry::Call).chain(notes.into_iter().map(Entry::Note)).collect();
-    items.extend(views(cx, db, &conversation_ids).await?.into_iter().map(Entry::Conversation));
+    items.extend(views(cx, db, &conversation_ids).await?.into_iter().map(Box::new).map(Entry::Conversation));
     items.extend(summaries(cx, db, &case_ids).await?.into_iter().map(Entry::Case));
     items.sort_by(|left, right| right.position().cmp(&left.position()));
     items.truncate(limit as usize);
@@ -223,6 +238,18 @@ struct CallWithNotes {
     call: Call,
     /// The oldest first. Empty if the caller of the API may not see the contact.
     notes: Vec<Note>,
+    /// The oldest first. Who only listens is named in the audit log alone.
+    interventions: Vec<Intervention>,
+}
+
+/// A supervisor has begun to speak in a call.
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct Intervention {
+    at: Timestamp,
+    /// A user's id.
+    supervisor: String,
+    /// `whisper`, `barge` or `take_over`.
+    mode: String,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -283,15 +310,18 @@ async fn read_call(cx: Context, Id { id }: Id<CallId>, _: Empty) -> Result<CallW
         .ok_or_else(|| not_found("call"))?;
     Record::Call.check(&mut db, &cx.principal, &id).await?;
     add_details(&mut db, vec![&mut call]).await?;
+    let sql = "SELECT at, actor AS supervisor, SUBSTR(action, 6) AS mode FROM audit WHERE subject = $1 \
+        AND action IN ('call.whisper', 'call.barge', 'call.take_over') ORDER BY id LIMIT $2";
+    let interventions = db.all(sql, args![&id, INTERVENTIONS_MAX]).await?;
     let person = Person::find(&mut db, &call.contact_id.clone().unwrap_or_default()).await?;
     let Some(person) = person.filter(|person| person.root.is_readable(&cx.principal)) else {
         call.recordings.clear();
-        return Ok(CallWithNotes { call, notes: Vec::new() });
+        return Ok(CallWithNotes { call, notes: Vec::new(), interventions });
     };
     let sql = "SELECT * FROM entry WHERE call_id = $1 ORDER BY created_at, id LIMIT $2";
     let mut notes: Vec<Note> = db.all(sql, args![&id, NOTES_OF_CALL_MAX]).await?;
     notes.retain(|note| person.member(&note.contact_id).is_some());
-    Ok(CallWithNotes { call, notes: open_notes(&cx, &person, notes)? })
+    Ok(CallWithNotes { call, notes: open_notes(&cx, &person, notes)?, interventions })
 }
 
 /// A note is found with its call, and with its contact if desk does not know such a call.

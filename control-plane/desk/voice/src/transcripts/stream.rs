@@ -10,6 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use desk_platform::http::websocket::WebSocket;
 use desk_platform::mesh::stream::{CLOSE_TIMEOUT, Event, read};
+use desk_platform::mesh::tokens::user_of;
 use desk_platform::store::args;
 use desk_platform::{Desk, Timestamp, new_id, now, telemetry};
 use desk_records::ids::CallId;
@@ -85,7 +86,10 @@ async fn listen(
             message = socket.next() => {
                 deadline = tokio::time::Instant::now() + SILENCE_TIMEOUT;
                 match read(message)? {
-                    Some(Event::Agent { agent }) => transcriber.set_agent(time(&agent.timestamp)?, agent.name),
+                    Some(Event::Agent { agent }) => {
+                        let user = agent.name.map(|subject| user_of(&subject).to_owned());
+                        transcriber.set_agent(time(&agent.timestamp)?, user);
+                    }
                     Some(Event::Media { media }) => {
                         transcriber.push(media.track == "inbound", time(&media.timestamp)?, &media.frame()?);
                     }

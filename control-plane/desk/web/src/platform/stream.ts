@@ -1,7 +1,7 @@
 // The stream of changes. It names what this page shows, and is opened anew when the page shows more.
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { refreshWhere, SLOW, type Source } from "ui/query";
-import { can, me, refreshRecord } from "./api";
+import { can, me, refreshRecord, request } from "./api";
 import {
   type Change,
   listeners,
@@ -43,13 +43,24 @@ export function useSlowChanges(id: string | undefined) {
   }, [id]);
 }
 
+/** Brings the user's rights, skills and capacities up to date. */
+async function refreshUser() {
+  const latest = await request("GET /v1/me", {}).catch(() => {});
+  const known = me.value?.user;
+  if (known && latest?.user?.id === known.id && latest.user.version > known.version) me.set(latest);
+}
+
 function handleChange(change: Change) {
+  if (change.kind === "user" && change.id === me.value?.user?.id) refreshUser();
   const pacer = pacers.get(change.id);
   if (pacer) pacer.run(() => refreshRecord(change));
   else refreshRecord(change);
 }
 
-const catchUp = () => refreshWhere(showsRecords);
+function catchUp() {
+  refreshWhere(showsRecords);
+  refreshUser();
+}
 
 function shownTopics(): Topics {
   const sources: Source[] = [];

@@ -92,6 +92,8 @@ pub struct Program {
     suspended: bool,
     /// The calls API has paused them.
     recordings_paused: bool,
+    /// The last [`Input::Recorded`].
+    is_recorded: bool,
     /// The last [`Effect::Listen`].
     listening: bool,
     began: Instant,
@@ -179,6 +181,7 @@ impl Program {
             idle_documents: 0,
             suspended: false,
             recordings_paused: false,
+            is_recorded: false,
             listening: false,
             began: now,
             now,
@@ -208,6 +211,7 @@ impl Program {
             Input::RecordingFailed { number, why } => self.close_recording(number, Err(why)),
             _ if self.has_ended() => {}
             Input::RecordingsPaused(paused) => self.recordings_paused = paused,
+            Input::Recorded(is_recorded) => self.is_recorded = is_recorded,
             Input::Digit(digit) => self.press(digit),
             Input::DialProgress { attempt, calls } => self.follow_calls(attempt, calls),
             Input::DialAnswered { attempt } if self.dials(attempt) => self.bridge(),

@@ -3,6 +3,7 @@
 use std::mem::replace;
 
 use super::{Effect, Program, Stage};
+use crate::centre::Capture;
 use crate::document::{MESSAGE_S_MAX, Record, Recording};
 use crate::job::{Fault, Job, Reason};
 use crate::sound::{
@@ -118,9 +119,18 @@ impl Program {
             message.verb.send_to.and_then(|hook| self.write_request(&hook, &key, &params));
         if let Some((request, sound)) = request.zip(sound.clone()) {
             self.outbox.start(Job::Deliver(request, sound));
+            self.state.has_left_message = true;
         }
         if let Some(callback) = message.verb.transcribe_to {
             self.transcribe_message(callback, sound);
+        }
+    }
+
+    pub(super) fn capture(&self) -> Capture {
+        Capture {
+            recorded: self.is_recorded || self.state.recordings.iter().any(|known| !known.stopped),
+            streamed: !self.state.forks.is_empty(),
+            paused: self.state.private || self.recordings_paused,
         }
     }
 

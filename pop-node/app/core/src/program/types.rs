@@ -111,6 +111,8 @@ pub enum Input {
     },
     /// The calls API pauses or resumes recording. Streams get neither sound nor keys meanwhile.
     RecordingsPaused(bool),
+    /// Whether any recording runs, which includes those that the calls API has started.
+    Recorded(bool),
     /// The calls API replaces the document.
     Update(Source),
     /// The caller's POP is lost: sound and the caller's timeouts stand still, sockets stay.

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use pop_core::token::Claims;
-use proto::centre::{self, AgentState, VOICE};
+use proto::centre::{self, AgentState, MaybeKnown, Obstacle, VOICE};
 pub(super) use proto::centre::{ItemState, Status};
 use proto::control::Centre;
 use proto::time::Instant;
 
 use super::sockets::SocketId;
 use super::{Clock, Name};
-use crate::centre::{MonitorMode, Parties, Ticket, to_json};
+use crate::centre::{Capture, MonitorMode, Parties, Ticket, to_json};
 
 pub(super) const ITEMS_MAX: usize = 32;
 const CLOSED_MAX: usize = 16;
@@ -33,7 +33,9 @@ pub(super) struct Item {
     /// The end of a wrap-up or an unconfirmed item. Other items follow their ticket.
     pub(super) deadline: Option<Instant>,
     pub(super) is_accepted: bool,
+    pub(super) answered_at: Option<u64>,
     pub(super) is_recording_paused: bool,
+    pub(super) capture: Option<Capture>,
     pub(super) parties: Parties,
     /// Whether it comes from `resume`.
     pub(super) is_resumed: bool,
@@ -46,6 +48,10 @@ impl Item {
 
     pub(super) fn ending_at(self, until: u64, clock: Clock) -> Self {
         Self { until: Some(until), deadline: Some(clock.instant(until)), ..self }
+    }
+
+    fn blocks(&self, channel: &str, centre: &Centre) -> bool {
+        !self.ticket.is_non_blocking && centre.blocks(&self.ticket.channel, channel)
     }
 
     fn render(&self, is_masked: bool, reader: Reader) -> centre::Item {
@@ -63,6 +69,7 @@ impl Item {
             since: self.since,
             until: self.until,
             entered_at: ticket.entered_at,
+            answered_at: self.answered_at,
             call: call.map(|call| call.sid.clone()),
             call_id: ticket.call_id().map(str::to_owned),
             conversation: ticket.conversation.clone(),
@@ -75,11 +82,14 @@ impl Item {
             auto_answer: ticket.auto_answer,
             skip_wrap_up: ticket.skips_wrap_up,
             recording_paused: self.is_recording_paused,
+            capture: self.capture,
             consulted_by: ticket.consulted_by.clone(),
+            transferred_by: ticket.transferred_by.clone(),
             dial: self.parties.dial,
             dial_status: self.parties.dial_status,
             consultation: self.parties.consultation.clone(),
             monitors: monitors.cloned().collect(),
+            taken_over: self.parties.taken_over.clone(),
         }
     }
 }
@@ -183,16 +193,13 @@ impl Agent {
 
     /// Returns why an available agent cannot take an offer on the channel now.
     pub(super) fn why_busy(&self, channel: &str, centre: &Centre) -> Option<&'static str> {
-        let held = || self.items.iter().map(|item| item.ticket.channel.as_str());
         if !self.is_connected() {
             Some("has no socket")
         } else if self.paused_until.is_some() {
             Some("is skipped for a few seconds after a failed offer")
-        } else if held().filter(|held| *held == channel).count() >= self.capacity(channel)
-            || self.items.len() >= ITEMS_MAX
-        {
+        } else if self.is_full(channel) {
             Some("is at capacity on this channel")
-        } else if held().any(|held| centre.blocks(held, channel)) {
+        } else if self.items.iter().any(|item| item.blocks(channel, centre)) {
             Some("has an item that blocks this channel")
         } else if channel != VOICE && self.items.iter().any(|item| item.state == ItemState::Offered)
         {
@@ -202,11 +209,37 @@ impl Agent {
         }
     }
 
+    pub(super) fn is_full(&self, channel: &str) -> bool {
+        let held = self.items.iter().filter(|item| item.ticket.channel == channel);
+        held.count() >= self.capacity(channel) || self.items.len() >= ITEMS_MAX
+    }
+
+    /// Returns what keeps offers from an available agent. `of_queues` holds for every channel.
+    pub(super) fn obstacles(
+        &self,
+        of_queues: Option<&Obstacle>,
+        centre: &Centre,
+    ) -> BTreeMap<String, MaybeKnown<Obstacle>> {
+        let find = |channel: &str| {
+            if self.is_full(channel) {
+                return Some(Obstacle::Full);
+            }
+            let blocking = self.items.iter().find(|item| item.blocks(channel, centre));
+            (blocking.map(|item| Obstacle::BlockedBy(item.ticket.channel.clone())))
+                .or_else(|| of_queues.cloned())
+                .or_else(|| self.paused_until.map(|_| Obstacle::Paused))
+        };
+        let claims = self.claims.iter().filter(|_| self.status == Status::Available);
+        (claims.flat_map(|claims| channels(claims)))
+            .filter_map(|(channel, _)| Some((channel.to_owned(), find(channel)?.into())))
+            .collect()
+    }
+
     /// Returns whether the agent works on the channel, and has nothing else that blocks it.
     pub(super) fn is_busy_only_with(&self, channel: &str, centre: &Centre) -> bool {
         let is_own = |item: &Item| item.ticket.channel == channel;
         let is_work = |item: &Item| item.state.is_in_progress() || item.state == ItemState::WrapUp;
-        let blocks = |item: &Item| !is_own(item) && centre.blocks(&item.ticket.channel, channel);
+        let blocks = |item: &Item| !is_own(item) && item.blocks(channel, centre);
         self.is_connected()
             && self.items.iter().any(|item| is_own(item) && is_work(item))
             && !self.items.iter().any(blocks)
@@ -269,7 +302,11 @@ impl Agent {
     }
 
     /// Renders the fields of the `agent` message other than `type` and `now`, as a JSON object.
-    pub(super) fn render(&self, reader: Reader) -> String {
+    pub(super) fn render(
+        &self,
+        reader: Reader,
+        obstacles: BTreeMap<String, MaybeKnown<Obstacle>>,
+    ) -> String {
         let items = self.items.iter().map(|item| item.render(self.is_masked(), reader));
         to_json(&AgentState {
             agent: self.name.to_string(),
@@ -279,6 +316,7 @@ impl Agent {
             idle_since: self.idle_since,
             interval_since: self.activity.as_ref().map(|_| self.interval_since),
             phone_failures: Some(self.phone_failures).filter(|count| *count > 0),
+            obstacles,
             items: items.map(Into::into).collect(),
         })
     }

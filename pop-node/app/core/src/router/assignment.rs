@@ -56,7 +56,10 @@ impl Router {
             agent.put_item(Item {
                 until: assignment.until,
                 is_accepted: assignment.is_accepted,
+                answered_at: (entry.answered_at)
+                    .filter(|_| assignment.offer.is_none() && !entry.parties.is_dialling()),
                 is_recording_paused: entry.is_recording_paused,
+                capture: entry.capture,
                 parties: entry.parties.clone(),
                 ..Item::new(entry.ticket.clone(), assignment.state, assignment.since)
             });

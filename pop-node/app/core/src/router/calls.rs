@@ -71,7 +71,8 @@ impl Router {
         let last_order = entry.last_order.take_if(|_| is_moving);
         self.apply_call(&mut entry, *put, is_moving);
         // The new node may have resumed the call from before the order.
-        if let Some((order @ (Order::End | Order::Transfer { .. }), _)) = last_order
+        if let Some((order, _)) = last_order
+            && order.ends_ticket()
             && entry.is_answered()
         {
             entry.last_order = Some((order.clone(), self.clock.now));
@@ -126,6 +127,11 @@ impl Router {
         entry.paused_until = None;
         entry.is_suspended = put.state == CallState::Suspended;
         entry.is_recording_paused = put.is_recording_paused;
+        entry.capture = put.capture;
+        // Only a node that reports `capture` reports the answer.
+        if put.capture.is_some() {
+            entry.answered_at = put.answered_at.map(|at| at.min(self.clock.unix_ms));
+        }
         if std::mem::replace(&mut entry.parties, put.parties).consultation
             != entry.parties.consultation
         {
@@ -197,7 +203,7 @@ impl Router {
             return self.forget_former_link(link, id);
         }
         let order = entry.and_then(|entry| Some(entry.last_order.clone()?.0));
-        let order = order.filter(|order| matches!(order, Order::End | Order::Transfer { .. }));
+        let order = order.filter(Order::ends_ticket);
         if order.is_some() || !self.tickets.ended.contains_key(id) {
             self.tickets.remember_end(id.into(), Ending::Call(order));
         }

@@ -149,9 +149,7 @@ impl Router {
             Action::Talk(with) => Order::Talk { with },
             Action::Drop => Order::Drop,
             Action::End(_) => Order::End,
-            Action::Recover => {
-                Order::Recover { phone: self.roster.get(slot).and_then(|agent| agent.phone()) }
-            }
+            Action::Recover => Order::Recover { phone: self.phone_of(slot) },
         };
         if last != Some(&order) {
             entry.last_order = Some((order.clone(), now));

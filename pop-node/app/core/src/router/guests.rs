@@ -35,6 +35,10 @@ impl Router {
         id: &str,
         mode: MonitorMode,
     ) -> Result<(), Error> {
+        let takes_over = mode == MonitorMode::TakeOver;
+        if takes_over && self.has_taken_over(client, id) {
+            return Ok(());
+        }
         let entry = self.tickets.get(id).filter(|entry| {
             entry.is_answered()
                 && !entry.parties.is_dialling()
@@ -61,8 +65,12 @@ impl Router {
             return Err(Error::Unavailable);
         }
         let supervisor = client.name.to_string();
-        let phone = client.claims.phone.clone();
-        self.send_order(link, id, Order::Monitor { supervisor, phone, mode });
+        let order = Order::Monitor { supervisor, phone: client.claims.phone.clone(), mode };
+        if takes_over {
+            self.check_take_over(client, entry)?;
+            self.note_take_over(client, id, order.clone());
+        }
+        self.send_order(link, id, order);
         Ok(())
     }
 }

@@ -18,6 +18,7 @@ mod events;
 mod explain;
 mod guests;
 mod line;
+mod manual;
 mod matching;
 mod outbound;
 mod presence;
@@ -30,6 +31,7 @@ mod rules;
 mod services;
 mod sockets;
 mod status;
+mod take_over;
 #[cfg(test)]
 mod tests;
 mod tickets;
@@ -46,6 +48,7 @@ pub use self::report::*;
 use self::roster::Roster;
 use self::rules::Rules;
 use self::sockets::{Client, SocketId};
+use self::take_over::Supervisors;
 use self::tickets::Tickets;
 use self::watch::Watchers;
 use crate::centre::{FromRouter, ToRouter, label};
@@ -143,6 +146,7 @@ pub struct Router {
     roster: Roster,
     tickets: Tickets,
     clients: BTreeMap<SocketId, Client>,
+    supervisors: Supervisors,
     watchers: Watchers,
     timers: Timers,
     /// Agents whose indexes, timer and `agent` message are out of date.
@@ -155,6 +159,8 @@ pub struct Router {
     /// When an offer may next be possible.
     match_at: Option<Instant>,
     match_not_before: Instant,
+    /// Until then, tickets and agents may still be on their way to this router.
+    ready_at: Instant,
     next_offer: u64,
     offer_counts: BTreeMap<String, u64>,
     refusal_counts: BTreeMap<String, u64>,
@@ -171,6 +177,7 @@ impl Router {
             roster,
             tickets: Tickets::default(),
             clients: BTreeMap::new(),
+            supervisors: Supervisors::default(),
             watchers: Watchers::default(),
             timers: Timers::default(),
             changed_agents: BTreeSet::new(),
@@ -180,6 +187,7 @@ impl Router {
             tick_at: now + TICK,
             match_at: None,
             match_not_before: now + START_DELAY,
+            ready_at: now + START_DELAY,
             // Spreads consecutive seeds over the whole range.
             next_offer: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15),
             offer_counts: BTreeMap::new(),
@@ -197,11 +205,8 @@ impl Router {
         if centre.trunk != self.rules.centre.trunk {
             self.close_all_sockets();
         }
-        let have_blocks_changed = centre.channels != self.rules.centre.channels;
         self.rules = Rules::new(centre, &self.roster, self.clock.unix_ms);
-        if have_blocks_changed {
-            self.changed_agents.extend(self.roster.iter().map(|(slot, _)| slot));
-        }
+        self.change_all_agents();
         self.tick_at = now;
         self.request_matching();
         self.settle_agents();
@@ -213,7 +218,7 @@ impl Router {
         self.advance(now);
         if has_stepped {
             // Tokens expire and steps open by the wall clock.
-            self.changed_agents.extend(self.roster.iter().map(|(slot, _)| slot));
+            self.change_all_agents();
             self.request_matching();
             self.settle_agents();
         }
@@ -286,9 +291,16 @@ impl Router {
 
     fn advance(&mut self, now: Instant) {
         self.clock = self.clock.at(now);
-        if self.rules.update_calendars(self.clock.unix_ms) {
+        if let Some(has_changed) = self.rules.update_calendars(self.clock.unix_ms) {
             self.request_matching();
+            if has_changed {
+                self.change_all_agents();
+            }
         }
+    }
+
+    fn change_all_agents(&mut self) {
+        self.changed_agents.extend(self.roster.iter().map(|(slot, _)| slot));
     }
 
     fn count_refusal(&mut self, reason: &str) {

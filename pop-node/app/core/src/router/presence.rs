@@ -9,7 +9,7 @@ use super::agent::{Agent, INTERVAL_MAX_MS, Item, ItemState, Reader, Status};
 use super::assignment::OfferResult;
 use super::tickets::Holder;
 use super::{Router, Slot, Timer, millis};
-use crate::centre::{Ticket, TicketKind};
+use crate::centre::{MonitorMode, Ticket, TicketKind};
 
 const MISSES_MAX: u32 = 2;
 /// Without it, a declined ticket would return to the same agent at once.
@@ -42,16 +42,19 @@ impl Router {
         let deadline = agent.next_deadline(clock).filter(|_| !is_gone);
         self.timers.set(Timer::Agent(slot), &mut agent.timer, deadline);
         let is_monitored = agent.items.iter().any(|item| !item.parties.monitors.is_empty());
-        let watched_view = is_monitored.then(|| agent.render(Reader::Watcher));
+        let of_queues = self.rules.queue_obstacle(slot);
+        let obstacles = agent.obstacles(of_queues.as_ref(), &self.rules.centre);
+        let watched_view = is_monitored.then(|| agent.render(Reader::Watcher, obstacles.clone()));
         if watched_view != agent.watched_view {
             self.watchers.note_change(&agent.name);
             agent.watched_view = watched_view;
         }
-        let view = agent.render(Reader::Agent);
+        let view = agent.render(Reader::Agent, obstacles);
         if view != agent.view {
             let fields = view.trim_start_matches('{');
             let text = format!(r#"{{"type":"agent","now":{},{fields}"#, clock.unix_ms);
-            self.outputs.extend(agent.sockets.keys().map(|socket| socket.text(text.clone())));
+            let sockets = agent.sockets.keys().copied().chain(self.supervisors.sockets_for(agent));
+            self.outputs.extend(sockets.map(|socket| socket.text(text.clone())));
             self.watchers.note_change(&agent.name);
             agent.view = view;
         }
@@ -132,6 +135,8 @@ impl Router {
             if let Some(old) = agent.item(&id) {
                 item.parties.dial = old.parties.dial;
                 item.parties.dial_status = old.parties.dial_status;
+                item.parties.monitors.clone_from(&old.parties.monitors);
+                item.parties.monitors.retain(|one| one.mode == MonitorMode::TakeOver);
             }
             agent.put_item(item.ending_at(clock.unix_ms + wrap_ms, clock));
         }

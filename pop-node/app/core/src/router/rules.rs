@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use proto::centre::Obstacle;
 use proto::control::{Centre, Queue, QueueStep};
 
 use super::Slot;
@@ -80,21 +81,37 @@ impl Rules {
         rules
     }
 
-    /// Returns whether it evaluated them, which it does once a minute.
-    pub(super) fn update_calendars(&mut self, unix_ms: u64) -> bool {
+    /// Evaluates them once a minute, and then returns whether a queue or a step has opened or closed.
+    pub(super) fn update_calendars(&mut self, unix_ms: u64) -> Option<bool> {
         let minute = unix_ms / MINUTE_MS;
         if self.evaluated_minute.replace(minute) == Some(minute) {
-            return false;
+            return None;
         }
         let closed = self.calendars.iter().filter(|(_, calendar)| !calendar.is_open(unix_ms));
         let closed: Vec<_> = closed.map(|(name, _)| name).collect();
+        let mut has_changed = false;
+        let mut update = |is_open: &mut bool, calendar: &String| {
+            let was_open = std::mem::replace(is_open, !closed.contains(&calendar));
+            has_changed |= was_open != *is_open;
+        };
         for queue in self.queues.values_mut() {
-            queue.is_open = !closed.contains(&&queue.config.calendar);
+            update(&mut queue.is_open, &queue.config.calendar);
             for step in &mut queue.steps {
-                step.is_open = !closed.contains(&&step.config.calendar);
+                update(&mut step.is_open, &step.config.calendar);
             }
         }
-        true
+        Some(has_changed)
+    }
+
+    /// Returns why no queue has new tickets for an agent.
+    pub(super) fn queue_obstacle(&self, slot: Slot) -> Option<Obstacle> {
+        let mut own = self.queues.values().filter(|queue| queue.skilled.contains(slot)).peekable();
+        if own.peek().is_none() {
+            return Some(Obstacle::NoQueue);
+        }
+        let serves = |step: &Step| step.is_open && step.skilled.contains(slot);
+        let is_open = own.any(|queue| queue.is_open && queue.steps.iter().any(serves));
+        (!is_open).then_some(Obstacle::Closed)
     }
 
     /// Indexes an agent's skills, or with `None` forgets them.

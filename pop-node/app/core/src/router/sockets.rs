@@ -92,6 +92,11 @@ impl Router {
                 self.set_status(client, agent.as_deref(), status, reason)
             }
             (Command::Item { ticket, action }, Role::Agent) => self.act(client, &ticket, action),
+            (Command::Item { ticket, action }, Role::Supervisor)
+                if self.as_agent(client).is_some() =>
+            {
+                self.act(client, &ticket, action)
+            }
             (Command::Dial(dial), Role::Agent) => self.dial(client, dial),
             (Command::Monitor { ticket, mode }, Role::Supervisor) => {
                 self.monitor(client, &ticket, mode)
@@ -100,8 +105,13 @@ impl Router {
                 self.watch(client, queues, agents)
             }
             (Command::Describe, _) => self.describe_centre(client),
-            (Command::Waiting, Role::Agent) => self.list_waiting(client),
-            (Command::Waiting, Role::Supervisor) => self.list_all_waiting(client),
+            (Command::Assign { ticket, agent }, Role::Agent | Role::Supervisor) => {
+                self.assign_by_hand(client, &ticket, agent.as_deref())
+            }
+            (Command::Waiting { queue }, Role::Agent) => self.list_waiting(client, queue.as_deref()),
+            (Command::Waiting { queue }, Role::Supervisor) => {
+                self.list_all_waiting(client, queue.as_deref())
+            }
             (Command::Put(put), Role::Service) => self.put_service_ticket(client, *put),
             (Command::Remove { ticket, result, code }, Role::Service) => {
                 self.remove_service_ticket(client, &ticket, result.as_deref(), code)
@@ -154,6 +164,8 @@ impl Router {
             if agent.sockets.values().all(|exp| *exp <= client.claims.exp) {
                 self.set_claims(slot, &client.claims);
             }
+        } else if client.role == Role::Supervisor {
+            self.log_in_supervisor(&client, resume);
         }
         self.clients.insert(socket, client);
         Ok(())
@@ -208,6 +220,7 @@ impl Router {
     pub(super) fn forget_socket(&mut self, socket: SocketId) {
         let Some(client) = self.clients.remove(&socket) else { return };
         self.stop_watching(socket);
+        self.supervisors.remove(&client);
         if let Some((slot, agent)) = self.change_agent_of(&client) {
             agent.sockets.remove(&socket);
             self.start_offline_timer(slot);

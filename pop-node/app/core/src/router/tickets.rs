@@ -11,7 +11,7 @@ use super::events::History;
 use super::line::{Line, LineId, Place, Waiter};
 use super::sockets::SocketId;
 use super::{LinkId, Name, Slot};
-use crate::centre::{CallTicket, Order, Parties, Ticket};
+use crate::centre::{CallTicket, Capture, Order, Parties, Ticket};
 
 /// Calls and other tickets count separately, so that no backlog of e-mails refuses a caller.
 const TICKETS_MAX: usize = 20_000;
@@ -82,6 +82,7 @@ pub(super) struct Entry {
     pub(super) paused_until: Option<Instant>,
     pub(super) is_suspended: bool,
     pub(super) is_recording_paused: bool,
+    pub(super) capture: Option<Capture>,
     pub(super) parties: Parties,
     pub(super) has_last_agent_failed: bool,
     pub(super) is_over: bool,
@@ -108,6 +109,7 @@ impl Entry {
             paused_until: None,
             is_suspended: false,
             is_recording_paused: false,
+            capture: None,
             parties: Parties::default(),
             has_last_agent_failed: false,
             is_over: false,
@@ -187,7 +189,7 @@ pub(super) type Classes = BTreeMap<Arc<Class>, BTreeMap<Place, Candidate>>;
 /// What is kept of a ticket that has ended.
 #[derive(Debug)]
 pub(super) enum Ending {
-    /// With the agent's `End` or `Transfer`, unless the ticket has returned to the queue.
+    /// With the order that has ended it, unless the ticket has returned to the queue.
     Call(Option<Order>),
     /// With the last `ticket` message.
     Service { owner: Name, message: String },

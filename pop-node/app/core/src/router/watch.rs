@@ -127,7 +127,7 @@ impl Router {
                 Some(agent) => agent.watched_view.as_ref().unwrap_or(&agent.view).clone(),
                 None => {
                     let reason = Some("disconnected".to_owned());
-                    Agent { reason, ..Agent::new(name, unix_ms) }.render(Reader::Watcher)
+                    Agent { reason, ..Agent::new(name, unix_ms) }.render(Reader::Watcher, [].into())
                 }
             };
             bytes += view.len();

@@ -1,10 +1,12 @@
 // Notes that are not saved yet. They outlast a change of page and a reload, but not their tab.
 import { useStore } from "ui";
 import { Problem } from "ui/query";
+import type { Item } from "voxmesh";
 import { me, refreshRecord, request } from "../../platform/api";
 import { t } from "../../platform/language";
 import { TEXT_CHARS_MAX } from "../../platform/length";
 import { SavedStore, setEntry } from "../../platform/saved";
+import { callIdOf, isHandedOver } from "../../records/tickets/items";
 import { currentAgent, onAgentChange } from "../../records/tickets/phone";
 
 export interface Subject {
@@ -15,10 +17,13 @@ export interface Subject {
 }
 
 const RETRY_MS = 3000;
+/** The draft of a call that is over is saved after this long without typing. */
+const IDLE_MS = 60_000;
 
 type Draft = Subject & {
   author?: string;
   text: string;
+  editedAt?: number;
   /** The agent has asked to save it, and desk has not answered. */
   isOverdue?: boolean;
 };
@@ -35,7 +40,11 @@ export const useDraft = (subject: Subject) => useStore(drafts)[keyOf(subject)];
 
 export function editDraft(subject: Subject, text: string) {
   const author = me.value?.user?.id;
-  setEntry(drafts, keyOf(subject), text ? { ...subject, author, text } : undefined);
+  setEntry(
+    drafts,
+    keyOf(subject),
+    text ? { ...subject, author, text, editedAt: Date.now() } : undefined,
+  );
 }
 
 export function appendToDraft(subject: Subject, text: string) {
@@ -106,15 +115,27 @@ export function openDraft(key: string) {
   };
 }
 
+let lastItems: Item[] = [];
 onAgentChange(() => {
+  const items = currentAgent()?.state?.items ?? [];
+  for (const before of lastItems) {
+    const after = items.find(({ ticket }) => ticket === before.ticket);
+    if (isHandedOver(before, after)) saveDraft(callIdOf(before)).catch(() => {});
+  }
+  lastItems = items;
   for (const [key, draft] of Object.entries(drafts.value)) {
     const isOver = (draft.ticket || draft.callId) && isInProgress(draft) === false;
     if (isOver && !open.has(key) && !saving.has(key)) saveDraft(key).catch(() => {});
   }
 });
 setInterval(() => {
-  for (const [key, { isOverdue }] of Object.entries(drafts.value))
-    if (isOverdue && !saving.has(key)) saveDraft(key).catch(() => {});
+  for (const [key, draft] of Object.entries(drafts.value)) {
+    const isIdle = Date.now() - (draft.editedAt ?? Infinity) > IDLE_MS;
+    const isForgotten = isIdle && draft.callId && isInProgress(draft) === false;
+    // A refusal is not repeated.
+    if (isForgotten) setEntry(drafts, key, { ...draft, editedAt: undefined });
+    if ((draft.isOverdue || isForgotten) && !saving.has(key)) saveDraft(key).catch(() => {});
+  }
 }, RETRY_MS);
 me.listeners.add(() => {
   const user = me.value?.user?.id;

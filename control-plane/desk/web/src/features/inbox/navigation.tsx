@@ -7,7 +7,7 @@ import { useLabels } from "../../records/conversations/labels";
 import { useInboxCounts } from "../../records/conversations/live";
 import { isCall } from "../../records/tickets/items";
 import { stateOf } from "../../records/tickets/names";
-import { useAgent } from "../../records/tickets/phone";
+import { useCallAgent } from "../../records/tickets/supervision";
 import { editLabels } from "./labels";
 import { SavedViewLinks, useSavedView } from "./saved";
 import { useShortcuts } from "./shortcuts";
@@ -71,14 +71,14 @@ function Views() {
 
 export function InboxLinks({ path }: { path: string }) {
   const counts = useInboxCounts().data;
-  const call = useAgent()?.state?.items.find((item) => isCall(item) && item.state !== "offered");
+  const call = useCallAgent()?.state?.items.find((item) => isCall(item) && item.state !== "offered");
   useShortcuts();
   const isOpen = isInboxPath(path);
   const showsCall = isOpen && !path.startsWith("/conversations/");
   return (
     <>
       {call && !showsCall && (
-        <NavigationLink href="/" icon="phone" title={t("Your call")}>
+        <NavigationLink href={can("phone") ? "/" : "/inbox"} icon="phone" title={t("Your call")}>
           <span class={`count toned ${stateOf(call).tone}`}>{stateOf(call).word}</span>
         </NavigationLink>
       )}

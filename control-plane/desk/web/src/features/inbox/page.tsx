@@ -5,6 +5,7 @@ import { can } from "../../platform/api";
 import { Boundary } from "../../platform/boundary";
 import { t } from "../../platform/language";
 import { showError, useTitle } from "../../platform/page";
+import { useCallAgent } from "../../records/tickets/supervision";
 import { useConnectors } from "../customer/pane";
 import { CallPanes } from "../workspace/page";
 import { ConversationPanes } from "./conversation";
@@ -22,6 +23,7 @@ const Unchosen = () => (
 export function InboxPage({ id }: { id: string }) {
   const list = useList();
   const current = useStore(address).pathname.startsWith("/conversations/") ? id : "";
+  const hasPhone = Boolean(useCallAgent()) || can("phone");
   useConnectors();
   useTitle(useListTitle(list).title);
   return (
@@ -30,7 +32,7 @@ export function InboxPage({ id }: { id: string }) {
       <Boundary key={current} fallback={showError}>
         {current ? (
           <ConversationPanes id={current} back={listAddress(list)} />
-        ) : can("phone") ? (
+        ) : hasPhone ? (
           <CallPanes />
         ) : (
           <Unchosen />

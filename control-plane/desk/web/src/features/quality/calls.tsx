@@ -92,6 +92,31 @@ function Calls({ filter }: { filter: Body<"POST /v1/call-searches"> }) {
   );
 }
 
+/** They have no customer, queue or result, so only the period and the agent filter them. */
+function DirectCalls({ from, agent }: { from: number | null; agent: string | null }) {
+  const query = useQuery("GET /v1/direct-calls", {
+    from: from ?? undefined,
+    agent: agent ?? undefined,
+  });
+  const nameOf = useUserNames();
+  if (!query.data?.items.length) return null;
+  const columns: Columns<Schemas["DirectCall"]> = {
+    [t("Date and time")]: ({ started_at }) => moment(started_at),
+    [t("Number")]: ({ short_code }) => short_code,
+    [t("Agent")]: ({ agent }) => nameOf(agent),
+    [t("Result")]: ({ answered_at, ended_at }) =>
+      answered_at ? t("Answered") : ended_at ? t("Not answered") : undefined,
+    [`#${t("Duration")}`]: ({ answered_at, ended_at }) =>
+      answered_at && ended_at ? duration(ended_at - answered_at) : undefined,
+  };
+  const title = t("Emergency calls and other direct calls");
+  return (
+    <Card title={title}>
+      <ListTable query={query} label={title} columns={columns} empty={null} />
+    </Card>
+  );
+}
+
 export function CallsPage() {
   const text = useStore(callSearch);
   const [days, setDays] = useParam("days", "30");
@@ -157,6 +182,7 @@ export function CallsPage() {
       <Card title={t("Calls")}>
         <Calls filter={filter} />
       </Card>
+      <DirectCalls from={filter.from} agent={filter.agent} />
     </Page>
   );
 }

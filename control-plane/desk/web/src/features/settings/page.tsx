@@ -9,6 +9,7 @@ import { Health } from "./health";
 import { type Message, t } from "./language";
 import { Rules } from "./rules/page";
 import { Teams } from "./teams";
+import { Blending } from "./telephony/blending";
 import { HoursPage } from "./telephony/hours";
 import { Numbers } from "./telephony/numbers";
 import { Queues, Skills } from "./telephony/queues";
@@ -38,6 +39,7 @@ const GROUPS: [Message, Record<string, Section>][] = [
       channels: ["Channels", Channels],
       numbers: framed("Phone numbers", Numbers),
       queues: ["Queues", Queues],
+      blending: ["Work at the same time", Blending],
       hours: ["Opening hours", HoursPage],
       screening: ["Call screening", Screening],
     },

@@ -2,10 +2,12 @@
 import { useEffect, useState } from "preact/hooks";
 import { Button, Dialog, dialog } from "ui";
 import type { Agent, CallControls, Item } from "voxmesh";
-import { can } from "../../platform/api";
+import { me } from "../../platform/api";
 import { t } from "../../platform/language";
 import { consultationOf, isDialling } from "../../records/tickets/items";
-import { command, liveCallOf, useAgent } from "../../records/tickets/phone";
+import { command, liveCallOf } from "../../records/tickets/phone";
+import { useCallAgent } from "../../records/tickets/supervision";
+import { DevicesDialog } from "./devices";
 import { TransferDialog } from "./dial";
 import { watchTransfer } from "./notices";
 
@@ -38,7 +40,7 @@ export const Keys = (props: { press: (key: string) => void; disabled?: boolean }
 );
 
 function Keypad() {
-  const { sent, press } = useKeys(liveCallOf(useAgent()));
+  const { sent, press } = useKeys(liveCallOf(useCallAgent()));
   return (
     <Dialog title={sent || t("Keypad")}>
       <div class="padded">
@@ -48,8 +50,52 @@ function Keypad() {
   );
 }
 
-export const controlsCall = (item: Item) =>
+const controlsCall = (item: Item) =>
   item.kind !== "consultation" && item.state !== "offered" && !isDialling(item);
+
+export const MuteButton = ({ call }: { call?: CallControls }) => (
+  <Button
+    kind={`large ${call?.isMuted ? "pressed" : ""}`}
+    icon="mic"
+    disabled={!call}
+    onClick={() => call?.mute(!call.isMuted)}
+  >
+    {call?.isMuted ? t("Unmute") : t("Mute")}
+  </Button>
+);
+
+export const DevicesButton = ({ takesCalls }: { takesCalls: boolean }) => (
+  <Button
+    kind="large square"
+    icon="sliders"
+    label={t("Audio and notifications")}
+    onClick={() => dialog.set(<DevicesDialog takesCalls={takesCalls} />)}
+  />
+);
+
+export function PauseButton({ agent, item }: { agent: Agent; item: Item }) {
+  // A node of 0.4.0 does not say.
+  const { recorded, streamed } = item.capture ?? { recorded: true, streamed: false };
+  const isPaused = item.recording_paused;
+  if (!controlsCall(item) || !(recorded || streamed || isPaused)) return null;
+  const [pause, resume] =
+    streamed && !recorded
+      ? [t("Pause transcript"), t("Resume transcript")]
+      : [t("Pause recording"), t("Resume recording")];
+  return (
+    <Button
+      kind={`large ${isPaused ? "pressed" : ""}`}
+      icon="record"
+      onClick={() => command(agent.record(item.ticket, isPaused))}
+    >
+      {isPaused ? resume : pause}
+    </Button>
+  );
+}
+
+/** Whether a supervisor gets the caller when the agent hangs up. Nodes of 0.4.0 end the call. */
+const isBarged = (item?: Item) =>
+  item?.capture && item.monitors.some(({ mode, state }) => mode === "barge" && state === "active");
 
 function endCall(agent: Agent, item?: Item, call?: CallControls) {
   const guest = item && consultationOf(item);
@@ -73,18 +119,12 @@ export function Controls({
   const isHeld = item ? item.state === "held" : call?.isHeld;
   const isConsulting = item && consultationOf(item);
   const isInControl = !item || (controlsCall(item) && !isConsulting);
+  const handOver = isConsulting ? t("Complete transfer") : isBarged(item) && t("Leave call");
   const choose = (how: "transfer" | "consult") => () =>
     item && dialog.set(<TransferDialog agent={agent} item={item} how={how} />);
   return (
     <>
-      <Button
-        kind={`large ${call?.isMuted ? "pressed" : ""}`}
-        icon="mic"
-        disabled={!call}
-        onClick={() => call?.mute(!call.isMuted)}
-      >
-        {call?.isMuted ? t("Unmute") : t("Mute")}
-      </Button>
+      <MuteButton call={call} />
       {isInControl && (
         <Button
           kind={`large ${isHeld ? "pressed" : ""}`}
@@ -97,7 +137,7 @@ export function Controls({
       <Button kind="large" icon="keys" disabled={!call} onClick={() => dialog.set(<Keypad />)}>
         {t("Keypad")}
       </Button>
-      {item && isInControl && can("phone") && (
+      {item && isInControl && me.value?.user && (
         <>
           <Button kind="large" icon="user" onClick={choose("consult")}>
             {t("Consult")}
@@ -108,11 +148,11 @@ export function Controls({
         </>
       )}
       <Button
-        kind={`large push ${isConsulting ? "primary" : "destructive"}`}
-        icon={isConsulting ? "forward" : "end"}
+        kind={`large push ${handOver ? "primary" : "destructive"}`}
+        icon={handOver ? "forward" : "end"}
         onClick={() => endCall(agent, item, call)}
       >
-        {isConsulting ? t("Complete transfer") : t("End call")}
+        {handOver || t("End call")}
       </Button>
     </>
   );

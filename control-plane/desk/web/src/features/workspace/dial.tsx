@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { dialog } from "ui";
 import type { Agent, Item } from "voxmesh";
-import { me } from "../../platform/api";
+import { can, me } from "../../platform/api";
 import { Check, Field, FormDialog, type Values } from "../../platform/form";
 import { t } from "../../platform/language";
 import {
@@ -77,7 +77,7 @@ interface TransferProps {
 
 export function TransferDialog({ agent, item, how }: TransferProps) {
   const title = how === "consult" ? t("Consult") : t("Transfer");
-  const mayDial = Boolean(me.value?.user?.rights.dial.length);
+  const mayDial = can("phone") && Boolean(me.value?.user?.rights.dial.length);
   const { read, option } = useNumberField(false);
   const connect = async (values: Values) => {
     if (!values.text("number").trim()) return agent[how](item.ticket, readTarget(values));
@@ -91,10 +91,9 @@ export function TransferDialog({ agent, item, how }: TransferProps) {
   const send = async (values: Values) => {
     await connect(values);
     const note = values.text("note").trim();
-    if (!note) return;
-    // It becomes a note of the call. If desk is down, it is saved later.
+    // The colleague sees it with whatever the agent has not saved. If desk is down, it is saved later.
     const subject = { contactId: contactOf(item), callId: callIdOf(item), ticket: item.ticket };
-    appendToDraft(subject, note);
+    if (note) appendToDraft(subject, note);
     saveDraft(keyOf(subject)).catch(() => {});
   };
   return (

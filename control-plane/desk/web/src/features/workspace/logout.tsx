@@ -11,6 +11,7 @@ import { forgetPause } from "../../records/tickets/availability";
 import { isCall, isWrappingUp } from "../../records/tickets/items";
 import { sendOutcomes } from "../../records/tickets/outcomes";
 import { currentAgent, liveCallOf } from "../../records/tickets/phone";
+import { callAgent } from "../../records/tickets/supervision";
 import { saveDrafts } from "../customer/drafts";
 
 const END_TIMEOUT_MS = 3000;
@@ -26,21 +27,22 @@ const isInCall = (agent?: Agent) => Boolean(liveCallOf(agent) ?? answeredItem(ag
 /** Ends the call and the offers, and saves what the agent has entered. */
 async function finishWork() {
   const agent = currentAgent();
-  const item = answeredItem(agent);
+  const inCall = callAgent();
+  const item = answeredItem(inCall);
   forgetPause(localStorage);
   const offline = agent?.isConnected && agent.setStatus("offline").catch(() => {});
   // After only a BYE in the first seconds, the caller would hold for a recovery.
-  if (item) agent?.send("end", { ticket: item.ticket }).catch(() => {});
-  liveCallOf(agent)?.hangUp();
+  if (item) inCall?.send("end", { ticket: item.ticket }).catch(() => {});
+  liveCallOf(inCall)?.hangUp();
   await offline;
-  await waitUntil(() => !answeredItem(agent), END_TIMEOUT_MS);
+  await waitUntil(() => !answeredItem(inCall), END_TIMEOUT_MS);
   await Promise.all([sendOutcomes(true), saveDrafts(), saveReplyDrafts()]);
 }
 
 /** Logs out. During a call, it asks first. */
 export function askToLogOut() {
   const finish = () => finishWork().then(logOut);
-  if (isInCall(currentAgent()))
+  if (isInCall(callAgent()))
     return openConfirmation(t("Log out"), t("Logging out ends your call."), finish);
   finish().catch((error) =>
     dialog.set(

@@ -4,7 +4,7 @@ import { Button, type Children, dialog, Icon, type IconName, url, useNow } from 
 import { ONCE } from "ui/query";
 import { navigate } from "ui/router";
 import type { Agent, CallControls, Item } from "voxmesh";
-import { can, refreshOperations, useQuery } from "../../platform/api";
+import { can, refreshOperations, useQuery, useUserNames } from "../../platform/api";
 import { Boundary } from "../../platform/boundary";
 import { duration, languageName } from "../../platform/format";
 import { t } from "../../platform/language";
@@ -34,7 +34,7 @@ interface BannerProps {
 /** Its text may fail, and its buttons still work. */
 const Banner = ({ icon, isCall, onAccept, onDecline, children }: BannerProps) => (
   <section
-    class={`banner ${isCall ? "ok" : "busy"}`}
+    class={`banner offer ${isCall ? "ok" : "busy"}`}
     aria-label={isCall ? t("Incoming call") : t("New conversation")}
   >
     <span class="avatar">
@@ -86,9 +86,11 @@ function CallSummary(props: OfferProps) {
   const { item } = props;
   const name = useParty(item);
   const number = customerOf(item);
-  const titles: Record<string, string> = {
+  const colleague = useUserNames()(item.consulted_by ?? item.transferred_by ?? null);
+  const titles: Record<string, string | undefined> = {
     callback: t("Call-back to {0}", name),
-    consultation: t("Consultation about {0}", name),
+    consultation: t("{0} is consulting you about {1}", colleague, name),
+    inbound: colleague ? t("{0} is transferring {1} to you", colleague, name) : undefined,
   };
   const title = isTestCall(item) ? name : (titles[item.kind] ?? t("Incoming call from {0}", name));
   return (

@@ -1,7 +1,9 @@
 // The two panes of a call, in the inbox and on the page of a past call.
 import { useRef } from "preact/hooks";
 import { Badge, Button, Empty, useStore } from "ui";
-import type { Item } from "voxmesh";
+import { SLOW } from "ui/query";
+import type { Agent, Item } from "voxmesh";
+import { useQuery } from "../../platform/api";
 import { callerName, contactName } from "../../platform/format";
 import { t } from "../../platform/language";
 import { Loaded, useTitle } from "../../platform/page";
@@ -22,8 +24,10 @@ import {
   isTestCall,
   isWrappingUp,
 } from "../../records/tickets/items";
-import { outageOf, stateOf } from "../../records/tickets/names";
-import { command, liveCallOf, useAgent } from "../../records/tickets/phone";
+import { describeObstacle, stateOf } from "../../records/tickets/names";
+import { command, liveCallOf, takesCalls } from "../../records/tickets/phone";
+import { callObstacleOf } from "../../records/tickets/readiness";
+import { useCallAgent } from "../../records/tickets/supervision";
 import { PreviewBar, preview } from "../campaigns/preview";
 import { Composer, editableTicket } from "../customer/notes";
 import { CustomerPane } from "../customer/pane";
@@ -41,9 +45,38 @@ function titleOf(item: Item, name: string) {
   return dial ? t("Call to {0}", name) : t("Call from {0}", name);
 }
 
+function Idle({ agent }: { agent?: Agent }) {
+  const hasChannels = useQuery("GET /v1/channels", {}, 6 * SLOW).data?.items.length;
+  const isAvailable = agent?.state?.status === "available";
+  const obstacle = callObstacleOf(agent, takesCalls());
+  const { text, isSurprising } = describeObstacle(obstacle);
+  const start = hasChannels ? t("Start taking calls and messages") : t("Start taking calls");
+  const titles = takesCalls()
+    ? [t("Waiting for a call"), t("You are not taking calls")]
+    : [t("Waiting for a message"), t("You are not taking messages")];
+  return (
+    <Empty
+      icon={takesCalls() ? "phone" : "chat"}
+      title={titles[isAvailable && !isSurprising ? 0 : 1] ?? ""}
+    >
+      <p>
+        {isSurprising
+          ? text
+          : t("Calls and chats are offered at the top of the page. E-mail appears in Mine.")}
+      </p>
+      {agent && !isAvailable && (
+        <Button kind="primary large" onClick={() => command(agent.setStatus("available"))}>
+          {takesCalls() ? start : t("Start taking messages")}
+        </Button>
+      )}
+      <TestCallOffer />
+    </Empty>
+  );
+}
+
 /** The call in progress, the last one, or the next lead. */
 export function CallPanes() {
-  const agent = useAgent();
+  const agent = useCallAgent();
   const calls = agent?.state?.items.filter(isCall) ?? [];
   const item = calls.find(({ state }) => state !== "wrap_up") ?? calls[0];
   // The last answered call stays on the screen, so that its note can be finished.
@@ -120,24 +153,7 @@ export function CallPanes() {
         ) : lead ? (
           <Empty icon="out" title={t("Read about this lead, and then call or skip it")} />
         ) : (
-          <Empty
-            icon="phone"
-            title={
-              isAvailable && !outageOf(agent)
-                ? t("Waiting for a call")
-                : t("You are not taking calls")
-            }
-          >
-            <p>
-              {t("Calls and chats are offered at the top of the page. E-mail appears in Mine.")}
-            </p>
-            {agent && !isAvailable && (
-              <Button kind="primary large" onClick={() => command(agent.setStatus("available"))}>
-                {t("Start taking calls")}
-              </Button>
-            )}
-            <TestCallOffer />
-          </Empty>
+          <Idle agent={agent} />
         )}
         {isAvailable && !item && <PreviewBar />}
       </main>

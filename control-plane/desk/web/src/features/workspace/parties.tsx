@@ -1,4 +1,4 @@
-// Who else is in the agent's call: a consulted guest, supervisors, or a customer who is being called.
+// Who else is in the agent's call: a consulted guest, or a customer who is being called.
 import { Button, Callout, Segmented, Status } from "ui";
 import type { Agent, Item } from "voxmesh";
 import { useUserNames } from "../../platform/api";
@@ -57,13 +57,6 @@ export function Parties({ agent, item }: { agent: Agent; item: Item }) {
           {t("{0} is consulting you.", nameOf(item.consulted_by))}
         </Callout>
       )}
-      {item.monitors.map(({ supervisor, mode }) => (
-        <Callout key={supervisor} tone="busy" icon="user">
-          {mode === "whisper"
-            ? t("{0} is whispering. The caller does not hear it.", nameOf(supervisor))
-            : t("{0} has joined the call.", nameOf(supervisor))}
-        </Callout>
-      ))}
     </>
   );
 }

@@ -7,7 +7,7 @@ import { callIdOf, contactOf, customerOf, isTestCall } from "../../records/ticke
 
 /** Returns the name of a call's customer. Without a session, it is the number. */
 export function useParty(item: Item): string {
-  const hasRecord = can("phone") && !isTestCall(item);
+  const hasRecord = can("contacts") && !isTestCall(item);
   const { contact } = useCaller(
     hasRecord ? callIdOf(item) : undefined,
     hasRecord ? contactOf(item) : undefined,

@@ -1,4 +1,4 @@
-// The user's card at the end of the navigation, with the menu that sets the status.
+// The user's card, with the menu that sets the status. On a narrow screen, it is in the top bar.
 import { useRef, useState } from "preact/hooks";
 import { Button, dialog, Icon, Status } from "ui";
 import type { Agent } from "voxmesh";
@@ -7,8 +7,9 @@ import { initials } from "../../platform/format";
 import { t } from "../../platform/language";
 import { Menu, MenuItem } from "../../platform/menu";
 import { isCall } from "../../records/tickets/items";
-import { outageOf, statusOf } from "../../records/tickets/names";
-import { awaitBreak, command, liveCallOf, useAgent } from "../../records/tickets/phone";
+import { describeObstacle, outageOf, statusOf } from "../../records/tickets/names";
+import { awaitBreak, command, liveCallOf, takesCalls, useAgent } from "../../records/tickets/phone";
+import { callObstacleOf, takesChats } from "../../records/tickets/readiness";
 import { useTargets } from "../../records/tickets/targets";
 import { connectionOf, TakeOverButton, UnpluggedDevice } from "./connection";
 import { DevicesDialog } from "./devices";
@@ -38,26 +39,40 @@ function useStatusChange(agent?: Agent) {
 }
 
 function Load({ agent, user }: { agent?: Agent; user: Schemas["User"] }) {
-  const { tone, word } = connectionOf(agent);
+  const connection = can("phone") ? connectionOf(agent).word : undefined;
+  const obstacle = callObstacleOf(agent, takesCalls());
+  const { text, isSurprising } = describeObstacle(can("phone") ? obstacle : null);
+  const why = text ?? (agent?.phone?.otherTab && connection);
   const capacity = user.rights.capacity.chat;
   const chats = agent?.state?.items.filter(
     (item) => item.channel === "chat" && item.state === "active",
   );
+  const isSetting = (obstacle === "chat" || obstacle === "email") && can("admin");
   return (
-    <div class="row">
-      <span class={`row ${tone === "danger" ? "danger toned" : ""}`}>
+    <div class={`row load ${isSurprising ? "surprising" : ""}`}>
+      <span class="row calls" title={connection}>
         <Icon name="headset" kind="small" />
-        {word}
+        {connection !== why && <span class="hidden">{connection}</span>}
+        {obstacle ? t("Calls off") : t("Calls on")}
       </span>
-      {capacity > 0 && (
-        <span class="row" title={t("Open chats, and the most that you are offered")}>
-          <Icon name="chat" kind="small" />
-          {t("{0} of {1}", chats?.length ?? 0, capacity)}
-        </span>
-      )}
-      <EmergencyWarning />
+      <span class="row" title={t("Open chats, and the most that you are offered")}>
+        <Icon name="chat" kind="small" />
+        {capacity > 0 && agent && takesChats(agent)
+          ? t("{0} of {1}", chats?.length ?? 0, capacity)
+          : t("Chats off")}
+      </span>
+      <p class={`obstacle ${isSurprising ? "toned warn" : ""}`} role="status">
+        {why}
+        {isSetting && (
+          <>
+            {" "}
+            <a href="/settings/blending">{t("Settings")}</a>
+          </>
+        )}
+      </p>
+      {can("phone") && <EmergencyWarning />}
       {/* During a call, the phone's bar has these. */}
-      {!liveCallOf(agent) && !agent?.state?.items.some(isCall) && (
+      {agent && !liveCallOf(agent) && !agent.state?.items.some(isCall) && (
         <>
           <UnpluggedDevice />
           <TakeOverButton agent={agent} />
@@ -67,16 +82,24 @@ function Load({ agent, user }: { agent?: Agent; user: Schemas["User"] }) {
   );
 }
 
+/** Available is green only while nothing unnoticed keeps calls away. */
+function shownStatusOf(agent?: Agent) {
+  if (!can("phone")) return { tone: "idle", word: t("Not in queues") };
+  const state = agent?.state ?? { status: "offline", reason: null };
+  const status = statusOf(state);
+  if (state.status !== "available") return status;
+  if (outageOf(agent)) return { tone: "danger", word: t("Not connected") };
+  const { isSurprising } = describeObstacle(callObstacleOf(agent, takesCalls()));
+  return isSurprising ? { ...status, tone: "warn" } : status;
+}
+
 export function StatusMenu({ user }: { user: Schemas["User"] }) {
   const agent = useAgent();
   const reasons = useSettings()?.away_reasons ?? [];
   const { wanted, choose } = useStatusChange(agent);
   // Kept at hand, so that a call can be transferred while desk is down.
   useTargets();
-  const state = agent?.state ?? { status: "offline", reason: null };
-  const isCutOff = state.status === "available" && outageOf(agent);
-  const actual = isCutOff ? { tone: "danger", word: t("Not connected") } : statusOf(state);
-  const { tone, word } = wanted ? { ...statusOf(wanted), tone: "busy" } : actual;
+  const { tone, word } = wanted ? { ...statusOf(wanted), tone: "busy" } : shownStatusOf(agent);
   const choices: Choice[] = [
     { status: "available", reason: null },
     ...(reasons.length ? reasons : [""]).map((reason) => ({ status: "away" as const, reason })),
@@ -87,7 +110,9 @@ export function StatusMenu({ user }: { user: Schemas["User"] }) {
       <span class="avatar busy">{initials(user.name)}</span>
       <span class="grow">
         <b class="truncate">{user.name}</b>
-        {can("phone") && <span class={`status toned small ${tone}`}>{word}</span>}
+        <span class={`status toned small ${tone}`}>
+          <span class="truncate">{word}</span>
+        </span>
       </span>
       <Icon name="down" kind="muted" />
     </>
@@ -121,7 +146,7 @@ export function StatusMenu({ user }: { user: Schemas["User"] }) {
           {t("Log out")}
         </MenuItem>
       </Menu>
-      {can("phone") && <Load agent={agent} user={user} />}
+      <Load agent={agent} user={user} />
     </div>
   );
 }
@@ -131,10 +156,12 @@ export function DialButton() {
   if (!agent) return null;
   return (
     <Button
-      kind="square"
+      kind="dial"
       icon="phone"
       label={t("Call a number")}
       onClick={() => dialog.set(<DialDialog agent={agent} />)}
-    />
+    >
+      <span class="truncate">{t("Call a number")}</span>
+    </Button>
   );
 }

@@ -23,6 +23,9 @@ export const catalogue: Partial<Catalogue> = {
   "{0} leads were added, and {1} were known.":
     "{0} {0, plural, one {lead was} other {leads were}} added, and {1} {1, plural, one {was} other {were}} known.",
   "{0} machines": "{0} {0, plural, one {machine} other {machines}}",
+  "{0} of {1} first contacts": "{0} of {1} first {1, plural, one {contact} other {contacts}}",
+  "{0} of {1} first responses": "{0} of {1} first {1, plural, one {response} other {responses}}",
+  "{0} of {1} waits": "{0} of {1} {1, plural, one {wait} other {waits}}",
   "{0} users were created and {1} updated.":
     "{0} {0, plural, one {user was} other {users were}} created and {1} updated.",
 };

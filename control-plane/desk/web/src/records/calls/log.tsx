@@ -11,8 +11,7 @@ import { t } from "../../platform/language";
 import { Failure } from "../../platform/page";
 import { useFallbackInterval } from "../../platform/polling";
 import { routeOutput } from "../tickets/audio";
-import { campaignOf, isDialling } from "../tickets/items";
-import { startOf } from "../tickets/phone";
+import { campaignOf, isDialling, startOf } from "../tickets/items";
 import { ScreeningNotice, verification } from "./screening";
 import { findLine, foundWords } from "./search";
 import { agentsOf, outcomesOf, partsOf, waitOf } from "./tickets";
@@ -22,6 +21,7 @@ const RETRY_MS = 1000;
 const LEAD_IN_MS = 500;
 
 shows("GET /v1/calls/{id}", "call");
+shows("GET /v1/contacts/{id}", "profile");
 
 /** Follows a call and its contact. `hint` is the contact that the ticket names, which saves a request. */
 export function useCaller(id: string | undefined, hint?: string) {
@@ -126,6 +126,7 @@ export function CallFacts({ call, item }: { call?: Schemas["Call"]; item?: Item 
 export function CallLog({
   call,
   notes = [],
+  interventions = [],
   item,
   transcript,
   customer,
@@ -146,8 +147,12 @@ export function CallLog({
     ]);
   if (call) step(call.started_at, "phone", t("The call began at {0}.", clock(call.started_at)));
   for (const { ticket, at, transferredBy } of call ? partsOf(call) : []) {
-    const answeredAt = at + ticket.wait_ms;
-    if (ticket.kind === "inbound")
+    const answeredAt = ticket.is_warm_transfer ? at : at + ticket.wait_ms;
+    // Only its end marks a ticket as a warm transfer.
+    const isTakeOver = interventions.some(
+      (it) => it.mode === "take_over" && it.at === ticket.entered_at,
+    );
+    if (ticket.kind === "inbound" && !ticket.is_warm_transfer && !isTakeOver)
       step(
         at,
         "inbox",
@@ -163,12 +168,19 @@ export function CallLog({
     if (ticket.result === "answered") {
       const agent = nameOf(ticket.agent);
       const talk = duration(ticket.talk_ms);
+      const answer = ticket.is_warm_transfer
+        ? t(
+            "{0} took the call over from {1} and talked for {2}.",
+            agent,
+            nameOf(transferredBy ?? null),
+            talk,
+          )
+        : t("{0} answered after {1} and talked for {2}.", agent, duration(ticket.wait_ms), talk);
+      const isOutbound = ticket.kind === "outbound" || ticket.kind === "callback";
       step(
         answeredAt,
         "user",
-        ticket.kind === "outbound" || ticket.kind === "callback"
-          ? t("{0} called, and talked for {1}.", agent, talk)
-          : t("{0} answered after {1} and talked for {2}.", agent, duration(ticket.wait_ms), talk),
+        isOutbound ? t("{0} called, and talked for {1}.", agent, talk) : answer,
       );
       if (
         ticket.hold_ms >= 1000 &&
@@ -177,6 +189,17 @@ export function CallLog({
         step(answeredAt, "pause", t("On hold for {0}.", duration(ticket.hold_ms)));
     } else if (ticket.result)
       step(answeredAt, "alert", `${resultName(ticket.result)}, ${duration(ticket.wait_ms)}`);
+  }
+  for (const { at, supervisor, mode } of interventions) {
+    // The supervisor's ticket says more, once it has ended.
+    if (call?.tickets.some((it) => it.is_warm_transfer && it.entered_at === at)) continue;
+    const name = nameOf(supervisor);
+    const texts: Record<string, string> = {
+      whisper: t("{0} whispered to the agent.", name),
+      barge: t("{0} joined the call.", name),
+      take_over: t("{0} took over the call.", name),
+    };
+    step(at, "headset", texts[mode] ?? name);
   }
   if (item?.state === "active" && !isDialling(item))
     step(startOf(item), "user", t("You have been talking since {0}.", clock(startOf(item))));

@@ -8,6 +8,8 @@ const NO_MICROPHONE = "no_microphone";
 
 /** Only the browser that saw the cause ends the pause, or two browsers would undo each other. */
 const CAUSE_KEY = "pause";
+/** The status and reason that follow the pause. */
+const RESUME_KEY = "after-pause";
 
 /** Leaves the status as it is when the cause of the pause ends. */
 export const forgetPause = (storage: Storage) => storage.removeItem(CAUSE_KEY);
@@ -18,11 +20,11 @@ export function followAvailability(
   storage: Storage,
 ) {
   let isSending = false;
-  const send = (status: "available" | "away", reason?: string) => {
+  const send = ([status, reason]: Parameters<Agent["setStatus"]>) => {
     isSending = true;
     agent
-      .setStatus(status, reason)
-      .then(() => status === "available" && forgetPause(storage))
+      .setStatus(status, reason ?? undefined)
+      .then(() => reason !== DIRECT_CALL && forgetPause(storage))
       .catch(() => {})
       .finally(() => (isSending = false));
   };
@@ -36,11 +38,15 @@ export function followAvailability(
     if (phone.error?.code === NO_MICROPHONE) {
       if (!isPaused) storage.setItem(CAUSE_KEY, NO_MICROPHONE);
     } else if (call && !call.ticket && call.state !== "ringing" && call.state !== "ended") {
-      if (!isAvailable) return;
+      if (state.reason === DIRECT_CALL) return;
+      // Also from any other status, so that supervisors see the call.
+      const before = isPaused ? ["available"] : [state.status, state.reason];
       storage.setItem(CAUSE_KEY, DIRECT_CALL);
-      send("away", DIRECT_CALL);
+      storage.setItem(RESUME_KEY, JSON.stringify(before));
+      send(["away", DIRECT_CALL]);
     } else if (phone.state === "ready") {
-      if (isPaused) send("available");
+      const after = cause === DIRECT_CALL && storage.getItem(RESUME_KEY);
+      if (isPaused) send(after ? JSON.parse(after) : ["available"]);
       else if (!isAvailable) forgetPause(storage);
     }
   };

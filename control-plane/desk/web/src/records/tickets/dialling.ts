@@ -8,7 +8,7 @@ import { t } from "../../platform/language";
 import { waitUntil } from "../../platform/wait";
 import { describeEmergencyFailure, isEmergency } from "./emergency";
 import { isCall } from "./items";
-import { describeError, describeNumberError } from "./names";
+import { describeAssignFailure, describeError, describeNumberError } from "./names";
 import { plainNumber } from "./numbers";
 import { dispatch, liveCallOf, phoneOf } from "./phone";
 
@@ -103,6 +103,19 @@ async function findWarning(number: string) {
     : "";
 }
 
+function checkOnline(agent: Agent) {
+  if (agent.state?.status === "offline")
+    throw new Error(t("You are offline. Choose another status first."));
+}
+
+/** Takes a waiting caller out of turn. */
+export async function pickUp(agent: Agent, ticket: string) {
+  checkOnline(agent);
+  await agent.assign(ticket).catch((error) => {
+    throw new Error(describeAssignFailure(error));
+  });
+}
+
 export async function placeCall(agent: Agent, destination: Destination) {
   const { number } = destination;
   dispatch({ type: "refusal", message: "" });
@@ -111,8 +124,7 @@ export async function placeCall(agent: Agent, destination: Destination) {
   if (liveCallOf(agent)) throw new Error(t("Finish your call first."));
   prepareCall(destination);
   if (agent.state?.items.some(isCall)) throw new Error(t("Finish your call first."));
-  if (agent.state?.status === "offline")
-    throw new Error(t("You are offline. Choose another status first."));
+  checkOnline(agent);
   const opened = dialog.value;
   const warning = await findWarning(number);
   if (dialog.value !== opened) return;

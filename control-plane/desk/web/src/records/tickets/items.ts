@@ -40,3 +40,15 @@ export const consultationOf = ({ consultation }: Item) =>
   consultation && ["waiting", "ringing", "active"].includes(consultation.state)
     ? consultation
     : undefined;
+
+/** Returns when a call was answered, or else when the item's state began. */
+export const startOf = (item: Item) => (isCall(item) && item.answered_at) || item.since;
+
+/** Whether somebody else has just joined the call, or goes on with it after this agent. */
+export function isHandedOver(before: Item, after?: Item) {
+  if (after && !isWrappingUp(after))
+    return !consultationOf(before) && Boolean(consultationOf(after));
+  const hadCompany = consultationOf(before) || before.monitors.length || after?.monitors.length;
+  const isLeft = before.kind === "consultation" || before.state === "recovering";
+  return !isWrappingUp(before) && Boolean(hadCompany || isLeft);
+}

@@ -3,6 +3,7 @@ import type { Agent, Item, VoxmeshError } from "voxmesh";
 import { t } from "../../platform/language";
 import type { CallFailure } from "./failures";
 import { consultationOf, isCall, isDialling } from "./items";
+import type { CallObstacle } from "./readiness";
 
 export function stateOf(item: Item) {
   const states = {
@@ -28,6 +29,7 @@ export const statusOf = ({ status, reason }: { status: string; reason: string | 
     no_phone: t("Phone unreachable"),
     no_microphone: t("No microphone"),
     direct_call: t("On a direct call"),
+    monitoring: t("Monitoring"),
   };
   if (status === "available") return { tone: "ok", word: t("Available") } as const;
   if (status === "offline") return { tone: "idle", word: t("Offline") } as const;
@@ -38,6 +40,39 @@ export const statusOf = ({ status, reason }: { status: string; reason: string | 
 export function outageOf(agent?: Agent): VoxmeshError | undefined {
   const error = (agent?.phone?.otherTab ?? agent?.phone)?.error ?? agent?.error;
   return error?.code === "no_microphone" ? undefined : error;
+}
+
+/** `isSurprising` marks a cause that the agent has not chosen and may not notice. */
+export function describeObstacle(obstacle: CallObstacle | null) {
+  const plain: Partial<Record<CallObstacle, string>> = {
+    no_capacity: t("Your account takes no calls."),
+    connecting: t("Connecting"),
+    call: t("Until your call ends."),
+    wrap_up: t("Until you finish the wrap-up."),
+  };
+  const surprising: Partial<Record<CallObstacle, string>> = {
+    no_microphone: t("No microphone"),
+    not_connected: t("Not connected"),
+    missed: t("Choose Available to get offers again."),
+    chat: t("Calls do not ring while you have a chat."),
+    email: t("Calls do not ring while you have an open e-mail."),
+    no_queue: t("You are in no queue. Ask your administrator."),
+    closed: t("Your queues are closed."),
+    paused: t("Paused for a few seconds after a missed offer."),
+    busy: t("Your open work keeps calls from ringing."),
+  };
+  const text = obstacle && (plain[obstacle] ?? surprising[obstacle]);
+  return { text, isSurprising: Boolean(obstacle && surprising[obstacle]) };
+}
+
+/** For a waiting call that could not be taken or assigned. */
+export function describeAssignFailure(error: Error & Partial<VoxmeshError>): string {
+  const texts: Record<string, string> = {
+    not_found: t("This caller is no longer waiting."),
+    conflict: t("The call is ringing elsewhere, or the agent cannot take it now."),
+    unsupported: t("This works once your operator has upgraded all servers."),
+  };
+  return texts[error.code ?? ""] ?? describeError(error);
 }
 
 export function describeFailure({ party, cause, status }: CallFailure): string {

@@ -6,7 +6,7 @@ import type { Agent, Item } from "voxmesh";
 import { can, me, refreshRecord, request } from "../../platform/api";
 import { DAY_MS } from "../../platform/format";
 import { SavedStore, setEntry } from "../../platform/saved";
-import { currentAgent } from "./phone";
+import { callAgent } from "./supervision";
 
 const CHECK_INTERVAL_MS = 500;
 /** The router ends a wrap-up without an outcome, so a chosen one is sent this much earlier. */
@@ -76,7 +76,7 @@ async function save(ticket: string, choice: Choice) {
 
 /** Sends the outcomes that are due. Before a logout, all are. */
 export async function sendOutcomes(isLeaving = false) {
-  const agent = currentAgent();
+  const agent = callAgent();
   // Until the router has answered, any ticket may still be in progress.
   if (can("phone") && !agent?.state && !isLeaving) return;
   const now = Date.now();

@@ -10,16 +10,16 @@ import { failureOfDirectCall, failureOfItems } from "./failures";
 import { isCall, isOffer } from "./items";
 import { describeError, describeFailure } from "./names";
 import { notifyOfOffers } from "./notifications";
-import { type Action, INITIAL, reduce, type State, startOf as startIn } from "./state";
+import { type Action, INITIAL, reduce, type State } from "./state";
 
 const RETRY_MS = 3000;
 const WAITING_INTERVAL_MS = 2000;
-/** Stored, so that a reloaded page and a new tab know when the call began. */
+/** Stored, so that a reloaded page and a new tab know when a direct call began. */
 const ANSWERED_KEY = "answered";
 
 function loadState(): State {
-  const [ticket, at] = localStorage.getItem(ANSWERED_KEY)?.split(" ") ?? [];
-  return { ...INITIAL, answered: ticket ? { ticket, at: Number(at) } : undefined };
+  const [id, at] = localStorage.getItem(ANSWERED_KEY)?.split(" ") ?? [];
+  return { ...INITIAL, answered: id ? { id, at: Number(at) } : undefined };
 }
 
 const agent = new Store<Agent | undefined>(undefined);
@@ -32,7 +32,7 @@ export const usePhoneState = () => useStore(state);
 export function dispatch(action: Action) {
   const next = reduce(state.value, action);
   if (next.answered && next.answered !== state.value.answered)
-    localStorage.setItem(ANSWERED_KEY, `${next.answered.ticket} ${next.answered.at}`);
+    localStorage.setItem(ANSWERED_KEY, `${next.answered.id} ${next.answered.at}`);
   state.set(next);
 }
 
@@ -52,8 +52,6 @@ export async function awaitBreak(own: Agent) {
   if (own.state?.status !== "available" || own.state.items.some(isCall)) return;
   await request("POST /v1/me/break", {}).catch(() => {});
 }
-
-export const startOf = (item: Item) => startIn(state.value, item);
 
 export function command(sent: Promise<unknown>) {
   showRefusal("");
@@ -92,6 +90,30 @@ function followFailures(own: Agent) {
   };
 }
 
+/** The mesh tells desk nothing of a call without a ticket. Returns a function to call after each change. */
+function reportDirectCalls(own: Agent) {
+  let dialled: string | undefined;
+  let reported = "";
+  let isAnswered = false;
+  return () => {
+    const call = own.phone?.call;
+    if (call?.state === "calling" && call.id !== dialled) {
+      dialled = call.id;
+      isAnswered = false;
+    }
+    if (!call || call.id !== dialled) return;
+    isAnswered ||= call.state === "active";
+    const report = { number: call.peer, is_answered: isAnswered, is_over: call.state === "ended" };
+    const key = JSON.stringify([call.id, report]);
+    if (key !== reported)
+      request("PUT /v1/me/direct-calls/{id}", { id: call.id }, report).catch(() => {});
+    reported = key;
+  };
+}
+
+/** An agent who only writes needs no microphone. */
+export const takesCalls = () => can("phone") && me.value?.user?.rights.capacity.voice !== 0;
+
 const renewToken = async () => (await request("GET /v1/me/phone", {})).token;
 
 /** Kept, so that a phone can be added while desk is down. */
@@ -114,13 +136,12 @@ export function phoneOf(own: Agent): Phone {
 async function connect(): Promise<Agent> {
   const { token, pops, centre, ice_servers } = await request("GET /v1/me/phone", {});
   sockets = { pops, ice_servers };
-  // An agent who only writes needs no microphone.
-  const takesCalls = me.value?.user?.rights.capacity.voice !== 0;
-  const phone = takesCalls ? createPhone(token) : undefined;
+  const phone = takesCalls() ? createPhone(token) : undefined;
   const created = new Agent(
     phone ? { phone, nodes: centre } : { token, renewToken, nodes: centre },
   );
   const showFailures = followFailures(created);
+  const reportDirectCall = reportDirectCalls(created);
   const updateAvailability = followAvailability(created, localStorage);
   let phoneState = phone?.state;
   created.addEventListener("change", () => {
@@ -132,6 +153,7 @@ async function connect(): Promise<Agent> {
     if (call?.state === "active" && !call.ticket)
       dispatch({ type: "direct call", id: call.id, now: created.now() });
     showFailures();
+    reportDirectCall();
     updateAvailability();
     agent.set(created);
     stopIfLoggedOut();
@@ -161,10 +183,11 @@ export async function runPhone() {
   addEventListener("beforeunload", (event) => hasCallHere() && event.preventDefault());
   // The token has the skills and capacities.
   me.listeners.add(() => {
-    const login = agent.value?.login;
-    if (!login || me.value?.user?.id !== login.claims.sub) return;
+    const own = agent.value;
+    if (!own || me.value?.user?.id !== own.login.claims.sub) return;
+    if (takesCalls()) phoneOf(own);
     request("GET /v1/me/phone", {})
-      .then(({ token }) => login.setToken(token))
+      .then(({ token }) => own.login.setToken(token))
       .catch(() => {});
   });
   // A failure shows as the phone's error.

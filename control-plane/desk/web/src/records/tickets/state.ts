@@ -7,8 +7,8 @@ export interface State {
   refusal: string;
   /** Unlike a refusal, it stays when the next call is offered. */
   emergencyFailure?: string;
-  /** When the last call began, which its item forgets at each hold. A direct call's id stands for a ticket. */
-  answered?: { ticket: string; at: number };
+  /** When the last direct call began. */
+  answered?: { id: string; at: number };
   /** The extension of the number that was called last, which is dialled by DTMF. */
   extension?: { number: string; digits: string };
   /** The last transfer to a number, whose result the router does not report. */
@@ -45,8 +45,8 @@ export function reduce(state: State, action: Action): State {
     case "items":
       return followItems(state, action.items);
     case "direct call":
-      if (state.answered?.ticket === action.id) return state;
-      return { ...state, answered: { ticket: action.id, at: action.now } };
+      if (state.answered?.id === action.id) return state;
+      return { ...state, answered: { id: action.id, at: action.now } };
     case "waiting":
       return { ...state, waiting: action.tickets };
     case "refusal":
@@ -61,21 +61,12 @@ export function reduce(state: State, action: Action): State {
 }
 
 function followItems(state: State, items: Item[]): State {
-  const call = items.find((item) => isCall(item) && item.state === "active");
-  const isNew = call && call.ticket !== state.answered?.ticket;
   const next = items.find((item) => isCall(item) && !state.tickets.includes(item.ticket));
   const isOtherCall = next && next.call_id !== state.transfer?.callId;
   return {
     ...state,
     refusal: next ? "" : state.refusal,
     transfer: isOtherCall ? undefined : state.transfer,
-    answered: isNew ? { ticket: call.ticket, at: call.since } : state.answered,
     tickets: items.map(({ ticket }) => ticket),
   };
-}
-
-/** Returns when a call was answered, or else when the item's state began. */
-export function startOf({ answered }: State, { ticket, state, since }: Item) {
-  const isTalking = answered?.ticket === ticket && state !== "wrap_up" && state !== "offered";
-  return isTalking ? answered.at : since;
 }

@@ -28,6 +28,7 @@ use proto::control::{App, ScreeningAction};
 use proto::id::{CallId, LegId};
 use proto::time::{Duration, Instant};
 use serde::Serialize;
+use serde_json::json;
 
 use self::mixing::Mixing;
 pub(super) use self::mixing::{CALLEE_LEG, GuestRef};
@@ -154,7 +155,7 @@ impl Half {
             self.record.is_resumed = true;
             self.feed(Input::CustomerAnswered, now);
             self.pass_agent_call(now);
-            return self.mute_streams(now);
+            return self.report_recordings(now);
         }
         let placed = saved.placed.clone().unwrap_or_default();
         let source = source_of(&placed).unwrap_or_else(|| match &self.app.menu {
@@ -414,7 +415,8 @@ impl Half {
         self.stop_recordings(shared, now);
         self.feed(Input::Ended, now);
         if self.planned.is_none() {
-            self.announce(PROGRAM_ENDED, "ended", shared);
+            let outcome = self.program.as_ref().and_then(Program::outcome);
+            self.announce_with(PROGRAM_ENDED, "ended", &json!({ "outcome": outcome }), shared);
         }
     }
 

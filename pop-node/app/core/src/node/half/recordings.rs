@@ -103,7 +103,10 @@ impl Half {
         shared: &Shared,
         now: Instant,
     ) -> Result<RecordingId, &'static str> {
-        self.start_recording(API_NUMBERS | self.record.saved.last_tap, requested, shared, now)
+        let number = API_NUMBERS | self.record.saved.last_tap;
+        let id = self.start_recording(number, requested, shared, now)?;
+        self.report_recordings(now);
+        Ok(id)
     }
 
     pub(super) fn record_from_answer(&mut self, shared: &mut Shared, now: Instant) {
@@ -204,14 +207,16 @@ impl Half {
         if let Some(recording) = self.find_recording(number) {
             recording.is_paused = is_paused;
             self.apply_pauses();
-            self.mute_streams(now);
+            self.report_recordings(now);
         }
     }
 
-    /// Mutes the streams while a recording is paused.
-    pub(super) fn mute_streams(&mut self, now: Instant) {
-        let is_paused =
-            self.record.saved.recordings.iter().any(|one| one.is_paused && !one.is_stopped);
+    /// Tells the program, which mutes its streams while a recording is paused.
+    pub(super) fn report_recordings(&mut self, now: Instant) {
+        let running = || self.record.saved.recordings.iter().filter(|one| !one.is_stopped);
+        let is_recorded = running().next().is_some();
+        let is_paused = running().any(|one| one.is_paused);
+        self.feed(Input::Recorded(is_recorded), now);
         self.feed(Input::RecordingsPaused(is_paused), now);
     }
 
@@ -229,7 +234,7 @@ impl Half {
         let mut orders = self.orders.taps.iter().filter_map(|tap| Order::decode(&tap.purpose));
         let Some(order) = orders.find(|order| Some(order.id) == id) else { return };
         self.orders.taps.retain(|tap| recording_of(tap) != id);
-        self.mute_streams(now);
+        self.report_recordings(now);
         self.is_changed = true;
         let place = shared
             .view

@@ -358,6 +358,22 @@ fn a_recording_keeps_both_voices_through_a_pause_a_hold_and_a_transfer() {
 }
 
 #[test]
+fn the_router_learns_of_a_recording_that_the_calls_api_starts_and_stops() {
+    let (mut world, line) = World::queued(ENQUEUE);
+    world.order(&line, offer(None));
+    world.report_outcome(&line, outcome(1, ConnectStage::Answered, 0));
+    let is_recorded = |world: &mut World| {
+        let ticket = world.order(&line, Order::Hold { on: false });
+        ticket.unwrap().capture.unwrap().recorded
+    };
+    assert!(!is_recorded(&mut world));
+    assert_eq!(world.ask("acme", "Calls/CA/Recordings", "RecordingTrack=both").status, 201);
+    assert!(is_recorded(&mut world));
+    world.ask("acme", "Calls/CA/Recordings/Twilio.CURRENT", "Status=stopped");
+    assert!(!is_recorded(&mut world));
+}
+
+#[test]
 fn the_agent_keeps_a_call_that_cannot_be_transferred() {
     let (mut world, line) = World::queued(ENQUEUE);
     world.order(&line, offer(None));

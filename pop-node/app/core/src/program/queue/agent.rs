@@ -363,6 +363,7 @@ impl Program {
         let entered_at = self.unix_ms();
         self.close_ticket(&Exit::Transfer(to.clone()));
         let Some(queueing) = &mut self.queueing else { return };
+        queueing.saved.current.ticket.transferred_by.clone_from(&queueing.saved.agent);
         let ticket = queueing.saved.current.ticket.clone();
         let ticket = Ticket { entered_at, last_agent: None, agent: None, ..ticket };
         match to {

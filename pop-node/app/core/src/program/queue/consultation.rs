@@ -48,6 +48,7 @@ impl Program {
             agent: None,
             kind: TicketKind::Consultation,
             consulted_by: saved.agent.clone(),
+            transferred_by: None,
             auto_answer: Some(false),
             ..saved.current.ticket.clone()
         };
@@ -197,10 +198,13 @@ impl Program {
     }
 
     /// Lets the agent leave. The guest of a live consultation takes over, by a blind transfer if it has not
-    /// answered.
+    /// answered. Without one, a supervisor who barges does.
     pub(super) fn release_agent(&mut self) {
         let Some(Consultation { to, state, .. }) = self.live_consultation().cloned() else {
-            return self.finish_enqueue(&Exit::Agent);
+            return match self.find_barging_supervisor() {
+                Some(supervisor) => self.take_over(supervisor),
+                None => self.finish_enqueue(&Exit::Agent),
+            };
         };
         if state != PartyState::Active {
             return self.transfer(to);
@@ -214,7 +218,7 @@ impl Program {
                 *saved = *consulted;
                 let ticket = &mut saved.current.ticket;
                 ticket.kind = TicketKind::Inbound;
-                ticket.consulted_by = None;
+                ticket.transferred_by = ticket.consulted_by.take();
                 ticket.agent = None;
             }
             None => {

@@ -126,6 +126,7 @@ impl Program {
         self.end_monitoring();
         if let Some(saved) = self.change_ticket() {
             saved.current.parties.consultation = None;
+            saved.current.parties.taken_over = None;
         }
     }
 

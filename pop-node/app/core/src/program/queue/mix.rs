@@ -77,12 +77,12 @@ impl Program {
     /// While recording is paused the caller may be reading out a card number, which only a participant hears.
     fn supervisor_channels(&self, name: &str) -> Channels {
         let monitor = self.monitors().iter().find(|monitor| monitor.supervisor == name);
-        let hears = if self.state.private || self.recordings_paused { 0 } else { CONVERSATION };
+        let hears = if self.capture().paused { 0 } else { CONVERSATION };
         match monitor.map(|monitor| monitor.mode) {
             Some(MonitorMode::Listen) => Channels { speaks: 0, hears },
             Some(MonitorMode::Whisper) => Channels { speaks: WHISPER, hears },
             Some(MonitorMode::Barge) => IN_CONVERSATION,
-            Some(MonitorMode::Off) | None => Channels::default(),
+            Some(MonitorMode::TakeOver | MonitorMode::Off) | None => Channels::default(),
         }
     }
 

@@ -29,7 +29,7 @@ use self::ticket::{Exit, SavedTicket};
 use self::wait::Position;
 use super::state::State;
 use super::{Effect, Program, Stage};
-use crate::centre::{CallState, Ticket, TicketCall, TicketKind, ToRouter};
+use crate::centre::{CallState, Capture, Ticket, TicketCall, TicketKind, ToRouter};
 use crate::document::{Document, Enqueue, Hook, Verb};
 use crate::job::{Fault, Reason};
 
@@ -43,6 +43,8 @@ pub(super) struct Queueing {
     outer: OuterDocument,
     /// The router has not been told of a change.
     is_changed: bool,
+    /// As the router was last told.
+    capture: Capture,
     /// The latest saved state, which most steps of a wait document leave as it is.
     last_state: Bytes,
     position: Option<Position>,
@@ -91,6 +93,7 @@ impl Program {
             saved,
             outer,
             is_changed: true,
+            capture: Capture::default(),
             last_state: Bytes::new(),
             position: None,
             next_wait_at: 0,
@@ -198,9 +201,13 @@ impl Program {
     }
 
     pub(super) fn send_ticket(&mut self) {
-        let Some(queueing) = self.queueing.as_mut().filter(|queueing| queueing.is_changed) else {
+        let capture = self.capture();
+        let Some(queueing) = &mut self.queueing else { return };
+        // A wait document's secret Gather is of no interest to the router.
+        let capture = if queueing.saved.is_waiting() { Capture::default() } else { capture };
+        if replace(&mut queueing.capture, capture) == capture && !queueing.is_changed {
             return;
-        };
+        }
         queueing.is_changed = false;
         self.unsaved = true;
         if queueing.saved.is_forwarded {
@@ -208,6 +215,8 @@ impl Program {
         }
         for saved in [&queueing.saved].into_iter().chain(queueing.saved.consulted.as_deref()) {
             let mut ticket = Box::new(saved.current.clone());
+            ticket.answered_at = saved.answered_at;
+            ticket.capture = Some(capture);
             if (self.suspended || queueing.callback.is_some()) && ticket.state == CallState::Waiting
             {
                 ticket.state = CallState::Suspended;

@@ -1,10 +1,13 @@
-//! Supervisors who listen, whisper or barge. Each change is an event, for the audit log.
+//! Supervisors who listen, whisper, barge or take a call over. Each change is an event, for the audit log.
 
 use proto::centre::events::{Monitoring, TICKET_MONITORED, Time};
 
 use super::agent::{TRANSFER_RING_S, find_phone};
 use super::guests::{GuestStage, Role};
-use crate::centre::{MONITORS_MAX, Monitor, MonitorMode, PartyState};
+use super::ticket::{Exit, SavedTicket};
+use crate::centre::{
+    CallState, MONITORS_MAX, Monitor, MonitorMode, PartyState, Ticket, TicketKind, TransferTarget,
+};
 use crate::job::Reason;
 use crate::program::Program;
 
@@ -23,8 +26,10 @@ impl Program {
     }
 
     pub(super) fn monitor(&mut self, supervisor: String, phone: Option<&str>, mode: MonitorMode) {
-        if mode == MonitorMode::Off {
-            return self.remove_monitor(&supervisor);
+        match mode {
+            MonitorMode::Off => return self.remove_monitor(&supervisor),
+            MonitorMode::TakeOver => return self.take_over(supervisor),
+            MonitorMode::Listen | MonitorMode::Whisper | MonitorMode::Barge => {}
         }
         if let Some(monitor) = self.change_monitor(&supervisor) {
             if std::mem::replace(&mut monitor.mode, mode) != mode {
@@ -46,6 +51,53 @@ impl Program {
             let state = PartyState::Ringing;
             saved.current.parties.monitors.push(Monitor { supervisor, mode, state });
         }
+    }
+
+    pub(super) fn find_barging_supervisor(&self) -> Option<String> {
+        let barges =
+            |one: &&Monitor| one.mode == MonitorMode::Barge && one.state == PartyState::Active;
+        self.monitors().iter().find(barges).map(|one| one.supervisor.clone())
+    }
+
+    /// Ends the agent's ticket as a warm transfer does. The supervisor's call becomes that of the next ticket.
+    pub(super) fn take_over(&mut self, supervisor: String) {
+        let now = self.unix_ms();
+        let Some(current) = self.saved_ticket().map(|saved| saved.current.clone()) else { return };
+        let guest = self.take_guest(&Role::Supervisor(supervisor.clone()));
+        let Some(mut guest) = guest.filter(|guest| guest.is_answered) else {
+            // The supervisor has left meanwhile. A router repeats the order until the ticket has ended.
+            return self.transfer(TransferTarget::Queue(current.ticket.queue));
+        };
+        self.report_monitor(&supervisor, MonitorMode::TakeOver);
+        self.end_ticket(&Exit::Transfer(TransferTarget::Agent(supervisor.clone())));
+        let previous = Some(current.ticket.id.clone());
+        let ticket = Ticket {
+            entered_at: now,
+            last_agent: None,
+            agent: None,
+            kind: TicketKind::Inbound,
+            transferred_by: None,
+            auto_answer: Some(false),
+            ..current.ticket
+        };
+        guest.role = Role::Agent;
+        let mut next = SavedTicket {
+            previous: previous.clone(),
+            answered_at: Some(now),
+            agent: Some(supervisor.clone()),
+            guests: vec![guest],
+            ..self.make_ticket(ticket)
+        };
+        next.current.state = CallState::Active { agent: supervisor };
+        next.current.is_admitted = true;
+        next.current.parties.taken_over = previous;
+        // The caller may be in the middle of a card number.
+        next.current.is_recording_paused = current.is_recording_paused;
+        if let Some(saved) = self.change_ticket() {
+            *saved = next;
+        }
+        self.announce_ticket();
+        self.stop_wait_document();
     }
 
     pub(super) fn follow_supervisor(&mut self, supervisor: &str, stage: GuestStage) {

@@ -276,6 +276,14 @@ impl Program {
 
     /// Ends the wait document, the call to the agent, and the ticket unless a transfer has done that.
     pub(super) fn close_ticket(&mut self, exit: &Exit) {
+        if self.is_queued() {
+            self.end_ticket(exit);
+            self.stop_wait_document();
+        }
+    }
+
+    /// Unlike `close_ticket`, leaves the recording paused until the next `stop_wait_document`.
+    pub(super) fn end_ticket(&mut self, exit: &Exit) {
         let now = self.unix_ms();
         self.drop_call();
         self.drop_guests();
@@ -293,7 +301,6 @@ impl Program {
             let end = self.saved_ticket().map(|saved| self.make_end(saved, exit));
             self.outbox.effects.extend(end.into_iter().flatten());
         }
-        self.stop_wait_document();
     }
 
     /// Leaves out the ticket's `data`, in which erasure would not find a person.

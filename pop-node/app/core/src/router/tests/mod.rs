@@ -2,13 +2,16 @@
 
 mod calls;
 mod guests;
+mod manual;
 mod matching;
+mod obstacles;
 mod partitions;
 mod permissions;
 mod reference;
 mod services;
 mod simulation;
 mod sockets;
+mod take_over;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -24,6 +24,7 @@ const RULES: &str = r#"
     ann           | any   | not_found       | {"type":"recover","ticket":"c"}
     ann           | valid | forbidden       | {"type":"dial","to":"+4930901821"}
     ann boss      | valid | ok              | {"type":"waiting"}
+    ann boss      | valid | forbidden       | {"type":"assign","ticket":"c","agent":"ann"}
     boss          | valid | ok              | {"type":"monitor","ticket":"c","mode":"listen"}
     boss desk     | valid | ok              | {"type":"watch","agents":true}
     desk          | valid | ok              | {"type":"put","ticket":"new","queue":"sales","channel":"chat"}

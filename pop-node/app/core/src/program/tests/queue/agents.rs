@@ -207,6 +207,19 @@ fn only_the_first_ticket_of_a_call_is_answered_automatically() {
 }
 
 #[test]
+fn a_transferred_ticket_names_the_agent_who_had_the_call() {
+    for to in [TransferTarget::Queue("sales".into()), TransferTarget::Agent("bea".into())] {
+        let mut call = Call::talking(TASK);
+        let CallTicket { ticket, state: CallState::Active { agent }, .. } = call.ticket() else {
+            panic!("nobody talks");
+        };
+        assert_eq!(ticket.transferred_by, None);
+        call.order(Order::Transfer { to });
+        assert_eq!(call.ticket().ticket.transferred_by, Some(agent));
+    }
+}
+
+#[test]
 fn a_transfer_to_an_agent_falls_back_to_the_queue() {
     let transferred = || {
         let mut call = Call::talking(PLAIN);

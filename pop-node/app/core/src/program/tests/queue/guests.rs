@@ -1,7 +1,7 @@
-//! What the simulation of rooms leaves out: the audit events, paused recordings and Callback.
+//! What the simulation of rooms leaves out: events, recordings, the tickets of a take-over, and Callback.
 
 use super::*;
-use crate::centre::MonitorMode;
+use crate::centre::{Capture, MonitorMode};
 use crate::job::{Fault, Reason};
 
 const CALLBACK: &str = "<Callback url='/store' action='/thanks'/>";
@@ -54,6 +54,81 @@ fn only_a_supervisor_who_barges_hears_a_call_whose_recording_is_paused() {
         call.monitor(MonitorMode::Barge);
         assert!(call.is_heard_by_supervisor());
     }
+}
+
+#[test]
+fn the_router_learns_whether_a_call_is_recorded_and_when_it_was_answered() {
+    let mut call = Call::talking(PLAIN);
+    let answered = call.ticket();
+    assert_eq!(answered.capture, Some(Capture::default()));
+    call.send_input(Input::Recorded(true));
+    call.send_input(Input::RecordingsPaused(true));
+    assert_eq!(call.ticket().capture, Some(Capture { recorded: true, streamed: false, paused: true }));
+
+    call.order(Order::Hold { on: true });
+    assert!(call.ticket().since > answered.since);
+    assert_eq!(call.moved().ticket().answered_at, Some(answered.since));
+
+    let call = Call::talking(&format!("<Start><Recording/></Start>{PLAIN}"));
+    assert_eq!(call.ticket().capture, Some(Capture { recorded: true, ..Capture::default() }));
+}
+
+#[test]
+fn a_take_over_gives_the_supervisor_the_next_ticket_also_at_another_node() {
+    let mut call = Call::talking(&format!("<Start><Recording/></Start>{PLAIN}"));
+    let first = call.ticket();
+    call.monitor(MonitorMode::Listen);
+    call.order(Order::Record { on: false });
+    call.order(Order::Hold { on: true });
+    call.monitor(MonitorMode::TakeOver);
+    assert!(call.has_removed(&first) && call.did(Effect::CancelDial { attempt: 1 }));
+    assert_eq!(
+        call.ended("result ended_by agent transfer_to talk_ms"),
+        json!(["answered", "transfer", "anna", {"agent": "boss"}, 10_000])
+    );
+    let modes = Vec::from_iter(call.events("ticket.monitored").iter().map(|it| it["mode"].clone()));
+    assert_eq!(modes, ["listen", "take_over"]);
+    assert!(call.did(Effect::JoinGuest { attempt: 2, guest: 1 }));
+    assert!(!call.did(Effect::PauseRecordings(false)));
+
+    let mut call = call.moved();
+    let CallTicket { state, parties, is_recording_paused, .. } = call.ticket();
+    assert_eq!((state, is_recording_paused), (active("boss"), true));
+    assert_eq!(parties.taken_over.as_ref(), Some(&first.ticket.id));
+    call.owner_reports(AgentCallStage::Answered);
+    call.pass(5);
+    call.owner_reports(AgentCallStage::Ended { seconds: 5, is_lost: false });
+    assert_eq!(
+        call.ended("result ended_by agent previous_ticket wait_ms talk_ms"),
+        json!(["answered", "agent", "boss", first.ticket.id, 0, 5_000])
+    );
+}
+
+#[test]
+fn an_agent_who_hangs_up_leaves_the_caller_only_to_a_supervisor_who_barges() {
+    let endings: [fn(&mut Call); 2] = [
+        |call| call.order(Order::End),
+        |call| call.owner_reports(AgentCallStage::Ended { seconds: 10, is_lost: false }),
+    ];
+    for end in endings {
+        let mut call = Call::talking(PLAIN);
+        call.monitor(MonitorMode::Whisper);
+        end(&mut call);
+        assert_eq!((call.ended("ended_by"), call.count_requests("/after")), (json!(["agent"]), 1));
+
+        let mut call = Call::talking(PLAIN);
+        call.monitor(MonitorMode::Barge);
+        end(&mut call);
+        assert_eq!((call.ticket().state, call.count_requests("/after")), (active("boss"), 0));
+    }
+}
+
+#[test]
+fn a_take_over_by_a_supervisor_who_has_left_returns_the_caller_to_the_queue() {
+    let mut call = Call::talking(PLAIN);
+    call.monitor(MonitorMode::TakeOver);
+    assert_eq!(call.ended("transfer_to"), json!([{"queue": "support"}]));
+    assert_eq!(call.ticket().state, CallState::Waiting);
 }
 
 fn call_out() -> Call {

@@ -201,6 +201,10 @@ impl World {
             };
             commands.push(json!({"type": kind, "ticket": item["ticket"]}));
         }
+        if !self.calls.is_empty() && self.random.percent(5) {
+            let ticket = &self.calls[self.random.below(self.calls.len())].put.ticket.id;
+            commands.push(json!({"type": "assign", "ticket": ticket}));
+        }
         commands.iter().for_each(|command| self.say(node, socket, command, None));
     }
 

@@ -257,6 +257,19 @@ fn a_page_calls_only_what_its_token_allows_and_shows_the_number_of_its_trunk() {
     assert!(!String::from_utf8_lossy(&invite.serialize()).contains("901899"));
 }
 
+#[test]
+fn the_token_chooses_the_callers_name() {
+    for (claim, shown) in [(None, Some(USER)), (Some("Sales"), Some("Sales")), (Some(""), None)] {
+        let mut office = Office::with_browsers(&["identity.default_caller=+4930555000"]);
+        office.load_page("page", USER, "sin1");
+        let caller_name = claim.map(str::to_owned);
+        let claims = Claims { caller_name, dial: vec!["+".into()], ..claims(USER) };
+        office.call_with("page", "+41446681800", &claims);
+        let from = office.got("alice", &Method::Invite).headers.from().unwrap();
+        assert_eq!(from.display_name().as_deref(), shown);
+    }
+}
+
 /// Returns an office in Germany whose caps, destination rules and trunk limits refuse everything.
 fn closed_office() -> Office {
     let mut office =
