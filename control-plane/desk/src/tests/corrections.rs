@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::everyday_tools::label;
 use super::inbox::Agent;
 use super::personal_data::export;
+use super::restores::{back_up, lose_database};
 use super::search::{prepare, write};
 use super::site::{Client, Reply, Site};
 
@@ -52,6 +53,7 @@ async fn a_withdrawn_reply_leaves_the_widget_the_mail_and_the_export(site: Site)
     let link = format!("GET {}", shown(&visitor).await[1]["files"][0]["url"].as_str().unwrap());
     assert_eq!(site.anybody.ask(&link).await.text(), "Other customers");
 
+    let backup = back_up(&site).await;
     withdraw(&ben, &slip).await.refused(403, "author");
     let question = site.messages(&id, "inbound").await.remove(0);
     withdraw(&site.api, question["id"].as_str().unwrap()).await.refused(409, "NOT_WITHDRAWABLE");
@@ -70,8 +72,10 @@ async fn a_withdrawn_reply_leaves_the_widget_the_mail_and_the_export(site: Site)
     advance_clock(3 * MINUTE);
     site.run_jobs(now()).await;
     assert!(site.rows("chat_mail").await.is_empty());
-    let files = json!(export(&site, conversation["contact_id"].as_str().unwrap()).await);
-    assert!(!files.to_string().contains(SLIP) && !files.to_string().contains("list.txt"));
+    for site in [&site, &lose_database(&site, &backup).await] {
+        let files = json!(export(site, conversation["contact_id"].as_str().unwrap()).await);
+        assert!(!files.to_string().contains(SLIP) && !files.to_string().contains("list.txt"));
+    }
 
     prepare(&site).await;
     let other = write(&site, 1, "Hello").await;

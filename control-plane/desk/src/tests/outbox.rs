@@ -115,6 +115,8 @@ async fn a_bounce_and_send_again_concern_only_their_recipient(site: Site) {
     site.api.ask(&format!("POST /v1/contacts/{ben}/erasure")).await.ok();
     site.run_jobs(now() + MINUTE).await;
     assert_eq!(statuses(&site, &id).await, "sent sent sent");
+    bounce(&site, &sent, &status_report(BEN)).await;
+    assert_eq!(statuses(&site, &id).await, "sent sent sent", "a late bounce has hit the others");
     assert!(!site.api.get(&path).await.to_string().contains("ben@"));
     assert!(site.rows("job").await.iter().all(|job| job["kind"] != "reply_mail"));
 
@@ -215,6 +217,13 @@ async fn a_chats_reply_is_mailed_neither_twice_nor_after_its_withdrawal(site: Si
         agent.ask(&format!("POST /v1/messages/{slip}/withdrawal")).await.ok();
     });
     assert!(connects().await, "the other reply of the mail was lost");
+
+    assert!(!connects().await);
+    assert_eq!(statuses(&site, &id).await, "unknown unknown");
+    let shown = visitor.get("/chat/chat/messages").await["state"]["messages"][1].take();
+    assert_eq!(shown["is_unread"], true, "{shown}");
+    visitor.send("POST /chat/chat/visitor", json!({ "seen_until": shown["at"] })).await.ok();
+    assert_eq!(statuses(&site, &id).await, "read unknown", "the visitor has come back");
 }
 
 async fn a_failed_mail_shows_at_its_user(site: Site) {
@@ -257,6 +266,9 @@ async fn a_failed_mail_shows_at_its_user(site: Site) {
     let corrected = json!({ "email": "anna@example.org", "name": "anna", "rights": { "roles": ["administrator"] } });
     site.api.send(&format!("PUT /v1/users/{anna}"), corrected).await.ok();
     assert_eq!(failures(&site).await, json!([]));
+    advance_clock(31 * DAY);
+    desk_records::outbox::delete_old_user_mail(&site.desk).await.unwrap();
+    assert_eq!(site.rows("user_mail").await, []);
 }
 
 async fn notifications_use_the_chosen_channel_and_can_be_turned_off(site: Site) {

@@ -35,7 +35,7 @@ pub(super) async fn restore(to: &Site, mut file: &[u8]) -> Result<Restored, Stri
     restored.map_err(|error| format!("{error:#}"))
 }
 
-async fn lose_database(site: &Site, file: &[u8]) -> Site {
+pub(super) async fn lose_database(site: &Site, file: &[u8]) -> Site {
     journal::flush(&site.desk).await.unwrap();
     audit::chain(&site.desk).await.unwrap();
     let empty = open_empty(site).await;

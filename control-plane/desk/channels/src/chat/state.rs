@@ -183,7 +183,7 @@ fn describe(
     json!({
         "id": id, "is_own": is_own, "author": name, "at": created_at, "is_automatic": content.is_automatic,
         "text": content.text, "choices": choices, "files": Value::from_iter(files), "is_last": is_last,
-        "is_unread": !is_own && matches!(status, Status::Sent | Status::Delivered),
+        "is_unread": !is_own && *status != Status::Read,
         "is_survey": content.is_survey,
     })
 }

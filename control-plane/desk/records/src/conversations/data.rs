@@ -87,7 +87,8 @@ pub(super) async fn export_messages(
     let mut lines = String::new();
     for mut message in messages {
         // It may have been meant for another customer.
-        if let withdrawal @ Some(_) = message.content.withdrawal.take() {
+        if message.is_withdrawn() {
+            let withdrawal = message.content.withdrawal.take();
             message.content = Content { withdrawal, ..Content::default() };
         }
         let files = message.content.attachments.iter().chain(&message.content.html).enumerate();

@@ -135,6 +135,9 @@ pub struct Content {
     /// Of its e-mail.
     #[serde(skip_serializing_if = "Deliveries::is_empty")]
     pub deliveries: Deliveries,
+    /// One of its e-mail's recipients was erased.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_erased_recipient: bool,
     /// The ids of a chat's later replies that are in its e-mail.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub mailed_with: Vec<String>,

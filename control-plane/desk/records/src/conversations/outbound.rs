@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use desk_platform::error::{Permanent, Retry, conflict};
 use desk_platform::jobs::{self, Job};
 use desk_platform::maintenance::restored_at;
-use desk_platform::store::{Db, args};
+use desk_platform::store::{Db, args, label};
 use desk_platform::{DAY, Desk, HOUR, Timestamp, now, telemetry, words};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -344,9 +344,11 @@ pub async fn apply_receipt(desk: &Desk, channel: &str, receipt: &Receipt) -> Res
         Target::Provider(id) => {
             ("m.provider_id = $2", args![channel, provider_hash(desk, channel, id)])
         }
+        // A person's reply in a chat fails only as an e-mail, so the visitor can still read it.
         Target::Until { address, at } => (
-            "c.thread = $2 AND m.created_at <= $3 AND m.status IN ('sent', 'delivered')",
-            args![channel, thread_hash(desk, channel, address, ""), *at],
+            "c.thread = $2 AND m.created_at <= $3 AND (m.status IN ('sent', 'delivered') OR \
+             ($4 = 'read' AND c.kind = 'chat' AND m.author <> 'bot' AND m.status IN ('failed', 'unknown')))",
+            args![channel, thread_hash(desk, channel, address, ""), *at, label(&receipt.status)],
         ),
     };
     let sql = format!(

@@ -22,7 +22,7 @@ pub(super) async fn withdraw(cx: Context, Id { id }: Id, _: Empty) -> Result<Don
     let found = Message::lock(&cx, &mut db, &id).await?;
     let (conversation, mut message) = found.ok_or_else(|| not_found("message"))?;
     let mut conversation = Conversation::check_readable(Some(conversation), &cx)?;
-    if message.content.withdrawal.is_some() {
+    if message.is_withdrawn() {
         return Ok(Done { id });
     }
     ensure!(
@@ -40,20 +40,28 @@ pub(super) async fn withdraw(cx: Context, Id { id }: Id, _: Empty) -> Result<Don
         forbidden("only its author or a supervisor can withdraw a reply")
     );
     let was_read = message.status == Status::Read;
-    message.status = Status::Delivered;
+    message.status = Status::Failed;
     let content = &mut message.content;
     content.text = mask(&content.text, &packs);
     content.original = None;
     content.translations.clear();
     content.problem = None;
     content.withdrawal = Some(Withdrawal { by: cx.principal.id.clone(), at: now(), was_read });
-    journal::run(&mut db, "UPDATE message SET kind = 'note' WHERE id = $1", args![&id]).await?;
+    let sql = "UPDATE message SET kind = 'note', status = 'failed' WHERE id = $1";
+    journal::run(&mut db, sql, args![&id]).await?;
     conversation.update(&mut db, &message).await?;
     conversation.refresh_excerpts(&mut db).await?;
     conversation.resume_response(&cx, &mut db).await?;
     conversation.save(&mut db).await?;
     cx.commit(db, "message.withdraw", &conversation.id).await?;
     Ok(Done { id })
+}
+
+impl Message {
+    /// A restore repeats a withdrawal only in the columns, so the content may lack it.
+    pub(super) fn is_withdrawn(&self) -> bool {
+        self.kind == Kind::Note && self.status == Status::Failed
+    }
 }
 
 impl Conversation {

@@ -16,15 +16,16 @@ pub struct Bounce {
     pub failures: Vec<Failure>,
 }
 
+/// Also returns whether one of the mail's recipients was erased.
 async fn find_record(
     desk: &Desk,
     db: &mut Db,
     channel: &str,
     target: &Target,
-) -> Result<Option<Record>> {
+) -> Result<Option<(Record, bool)>> {
     let (column, value) = match target {
         Target::Own(id) => match strip_user_prefix(id) {
-            Some(id) => return Ok(Some(Record::User(id.to_owned()))),
+            Some(id) => return Ok(Some((Record::User(id.to_owned()), false))),
             None => ("id", id.clone()),
         },
         Target::Provider(id) => ("provider_id", provider_hash(desk, channel, id)),
@@ -37,15 +38,20 @@ async fn find_record(
     );
     let id: String = db.one(&sql, args![channel, value]).await?.unwrap_or_default();
     let found = Message::lock(desk, db, &id).await?;
-    Ok(found.map(|(_, it)| Record::Messages([vec![id], it.content.mailed_with].concat())))
+    Ok(found.map(|(_, Message { content, .. })| {
+        (Record::Messages([vec![id], content.mailed_with].concat()), content.has_erased_recipient)
+    }))
 }
 
 /// `channel` has received it. Returns false if its mail is unknown.
 pub async fn apply_bounce(desk: &Desk, channel: &str, bounce: &Bounce) -> Result<bool> {
     let mut db = desk.store.write().await?;
     let record = find_record(desk, &mut db, channel, &bounce.target).await?;
-    if let Some((record, problem)) = record.as_ref().zip(bounce.problem.as_deref()) {
-        record.change(desk, &mut db, &|it| it.bounce(&bounce.failures, problem)).await?;
+    if let Some(((record, has_erased), problem)) = record.as_ref().zip(bounce.problem.as_deref()) {
+        // An address that is not among the recipients is then probably the erased one.
+        let names_address = bounce.failures.iter().any(|it| !it.addresses.is_empty());
+        let fallback = (!(*has_erased && names_address)).then_some(problem);
+        record.change(desk, &mut db, &|it| it.bounce(&bounce.failures, fallback)).await?;
     }
     db.commit().await?;
     Ok(record.is_some())

@@ -21,7 +21,8 @@ use futures_util::FutureExt as _;
 
 pub use self::bounces::{Bounce, apply_bounce};
 pub use self::users::{
-    FILE_BYTES_MAX, Purpose, TextFile, UserMail, find_user_channel, mail_user, strip_user_prefix,
+    FILE_BYTES_MAX, Purpose, TextFile, UserMail, delete_old_user_mail, find_user_channel,
+    mail_user, strip_user_prefix,
 };
 pub(crate) use self::users::{find_channel_for, queue_for_user};
 use crate::conversations::channel::adapter::Envelope;

@@ -32,7 +32,7 @@ pub(super) fn register(app: &mut App) {
     app.job::<SendToUser>();
     app.on(cancel_restored);
     app.tables(Treatment::Impersonal, &["user_mail"]);
-    app.periodic("user mail", HOUR, |desk| Box::pin(delete_old_rows(desk)));
+    app.periodic("user mail", HOUR, |desk| Box::pin(delete_old_user_mail(desk)));
 }
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -138,7 +138,11 @@ pub(crate) async fn queue_for_user(
         VALUES ($1, $2, $3, $4, 'queued', $5)";
     db.run(sql, args![&id, &user.id, &user.email, label(&purpose), now()]).await?;
     // Otherwise a server that does not answer could occupy every worker. Somebody waits for a link.
-    let lane = (!purpose.has_login_link()).then_some("user mail");
+    let lane = match purpose {
+        Purpose::Invitation | Purpose::Reset => None,
+        Purpose::Notification => Some("notification mail"),
+        Purpose::Report => Some("report mail"),
+    };
     let job = SendToUser { id, mail, since: now(), retry_period };
     jobs::add(desk, db, &job, lane).await.map(drop)
 }
@@ -167,7 +171,7 @@ async fn cancel_restored(_: &Desk, db: &mut Db, _: &BackupRestored) -> Result<()
     db.run("DELETE FROM user_mail WHERE status IN ('queued', 'sending')", args![]).await.map(drop)
 }
 
-async fn delete_old_rows(desk: &Desk) -> Result<()> {
+pub async fn delete_old_user_mail(desk: &Desk) -> Result<()> {
     let sql = "DELETE FROM user_mail WHERE created_at < $1";
     desk.store.run(sql, args![now() - ROW_LIFETIME]).await.map(drop)
 }

@@ -117,6 +117,7 @@ pub async fn erase_participant(
             }
             let content = &mut message.content;
             if content.mail.as_mut().is_some_and(|it| it.remove_recipients(is_erased)) {
+                content.has_erased_recipient = true;
                 for erased in content.deliveries.0.extract_if(.., |it| is_erased(&it.address)) {
                     content.problem.take_if(|problem| Some(&*problem) == erased.problem.as_ref());
                 }

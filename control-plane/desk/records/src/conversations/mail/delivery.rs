@@ -114,8 +114,8 @@ impl Deliveries {
         self.change(Status::Unknown, Status::Queued, None);
     }
 
-    /// `problem` counts if the bounce names no recipient, as after an alias that leads elsewhere.
-    pub fn bounce(&mut self, failures: &[Failure], problem: &str) {
+    /// `fallback` counts if the bounce names no recipient, as after an alias that leads elsewhere.
+    pub fn bounce(&mut self, failures: &[Failure], fallback: Option<&str>) {
         let find = |address: &str| {
             let names = |it: &&Failure| it.addresses.iter().any(|it| is_same_address(it, address));
             failures.iter().find(names)
@@ -128,8 +128,8 @@ impl Deliveries {
         for delivery in candidates {
             match find(&delivery.address) {
                 Some(failure) => delivery.set(Status::Failed, Some(&failure.problem)),
-                None if is_attributed => {}
-                None => delivery.set(status, Some(problem)),
+                None if is_attributed || fallback.is_none() => {}
+                None => delivery.set(status, fallback),
             }
         }
     }
