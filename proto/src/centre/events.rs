@@ -10,6 +10,7 @@ use super::{MaybeKnown, MonitorMode, Status, TicketKind, TransferTarget};
 pub const TICKET_QUEUED: &str = "ticket.queued";
 pub const TICKET_ENDED: &str = "ticket.ended";
 pub const TICKET_MONITORED: &str = "ticket.monitored";
+pub const TICKET_ASSIGNED: &str = "ticket.assigned";
 pub const TICKET_WRAPPED: &str = "ticket.wrapped";
 pub const AGENT_INTERVAL: &str = "agent.interval";
 
@@ -122,6 +123,19 @@ pub struct Monitoring {
     pub supervisor: String,
     pub mode: MaybeKnown<MonitorMode>,
     pub agent: Option<String>,
+    pub at: Time,
+}
+
+/// A supervisor's offer of a waiting call to an agent.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct TicketAssigned {
+    pub ticket: String,
+    #[serde(default)]
+    pub queue: String,
+    /// `None` for a call-back, whose call has not begun.
+    pub call_id: Option<String>,
+    pub supervisor: String,
+    pub agent: String,
     pub at: Time,
 }
 

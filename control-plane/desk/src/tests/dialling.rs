@@ -1,6 +1,6 @@
 //! What desk tells an agent's phone about a number.
 
-use desk_platform::{MINUTE, SECOND, advance_clock, now, rfc3339};
+use desk_platform::{DAY, MINUTE, SECOND, advance_clock, now, rfc3339};
 use serde_json::{Value, json};
 
 use super::contacts::import;
@@ -12,6 +12,8 @@ on_both!(
     every_kind_of_refusal_is_found_before_a_call,
     only_the_failure_that_returned_the_caller_explains_a_transfer,
     a_direct_call_is_listed_without_a_customers_number,
+    a_page_cannot_report_direct_calls_without_end,
+    an_assigned_caller_or_call_back_makes_one_audit_row,
     an_open_page_learns_of_a_new_capacity_and_of_a_changed_number,
 );
 
@@ -109,6 +111,40 @@ async fn a_direct_call_is_listed_without_a_customers_number(site: Site) {
     assert_eq!(list(&format!("agent={anna}")).await, expected[1..]);
     assert_eq!(list(&format!("from={}", (began + MINUTE).as_millis())).await, expected[..1]);
     assert!(!site.everything().await.contains(&PHONE[1..]));
+    advance_clock(400 * DAY);
+    assert!(list("").await.is_empty());
+}
+
+async fn a_page_cannot_report_direct_calls_without_end(site: Site) {
+    let (_, annas_page) = site.user("anna", json!({ "roles": ["agent"] })).await;
+    let (_, bens_page) = site.user("ben", json!({ "roles": ["agent"] })).await;
+    let report = json!({ "number": "112", "is_answered": false, "is_over": false });
+    for number in 0..60 {
+        annas_page.send(&format!("PUT /v1/me/direct-calls/c{number}"), report.clone()).await.ok();
+    }
+    let further = "PUT /v1/me/direct-calls/further";
+    annas_page.send(further, report.clone()).await.refused(429, "THROTTLED");
+    annas_page.send("PUT /v1/me/direct-calls/c59", report.clone()).await.ok();
+    bens_page.send(further, report.clone()).await.ok();
+    advance_clock(61 * MINUTE);
+    annas_page.send(further, report).await.ok();
+}
+
+async fn an_assigned_caller_or_call_back_makes_one_audit_row(site: Site) {
+    for (ticket, call) in [("waiting", Some(call_id(1))), ("call-back", None)] {
+        let data = json!({
+            "tenant": "acme", "ticket": ticket, "call_id": call, "supervisor": "u1.supervisor",
+            "agent": "u2", "at": rfc3339(now()),
+        });
+        let assigned = event("ticket.assigned", ticket, data);
+        site.receive(&[assigned.clone(), assigned]).await;
+        advance_clock(SECOND);
+    }
+    let mut rows = site.rows("audit").await;
+    rows.retain(|row| row["action"] == "call.assign");
+    rows.sort_by_key(|row| row["at"].as_i64());
+    let rows = Vec::from_iter(rows.iter().map(|row| json!([row["actor"], row["subject"]])));
+    assert_eq!(rows, [json!(["u1", call_id(1)]), json!(["u1", "call-back"])]);
 }
 
 async fn an_open_page_learns_of_a_new_capacity_and_of_a_changed_number(site: Site) {

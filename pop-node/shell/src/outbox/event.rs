@@ -18,7 +18,7 @@ pub const CALL_EGRESS_ENDED: &str = "call.egress_ended";
 /// A cap was reached, a closed destination was called, or calling has changed suddenly.
 pub const FRAUD_ALARM: &str = "fraud.alarm";
 /// `[[outbox]] events` may name these.
-pub const KINDS: [&str; 13] = [
+pub const KINDS: [&str; 14] = [
     CALL_ENDED,
     CALL_EGRESS_ENDED,
     PROGRAM_STARTED,
@@ -31,6 +31,7 @@ pub const KINDS: [&str; 13] = [
     "ticket.ended",
     "ticket.wrapped",
     "ticket.monitored",
+    "ticket.assigned",
     "agent.interval",
 ];
 

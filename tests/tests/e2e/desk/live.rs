@@ -88,6 +88,7 @@ fn three_chats_and_an_e_mail_are_no_call_and_no_work_in_other_queues() {
         go(&page, "/live?queue=support").await?;
         assign(&page, ".live-alerts li button", &working).await?;
         shows(&page, r"Agent 01\s+On call.*\+49\d+\s+· \d+:\d\d").await?;
+        api.wait_until("/v1/audit", |log| log.to_string().contains("call.assign")).await?;
         assign(&page, "[aria-label='Assign Customer 4']", &working).await?;
         shows(&page, r"Nobody is waiting.*Agent 01.*4 more").await?;
         callers.agent.hang_up_all();

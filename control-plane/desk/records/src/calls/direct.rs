@@ -3,17 +3,20 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use desk_platform::error::check_name;
+use desk_platform::http::limits::throttled;
 use desk_platform::http::{Api, Context, Done, Empty, Id, List};
 use desk_platform::ids::UserId;
 use desk_platform::roles::Scope;
 use desk_platform::store::args;
-use desk_platform::{Timestamp, now};
+use desk_platform::{HOUR, Timestamp, now};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 const LIFETIME: Duration = Duration::from_hours(400 * 24);
+/// Of one agent, whose page could otherwise fill the table.
+const CALLS_PER_HOUR_MAX: i64 = 60;
 const SHORT_CODE_DIGITS_MAX: usize = 6;
 
 pub(super) fn routes(api: &mut Api) {
@@ -70,13 +73,16 @@ async fn report(cx: Context, Id { id }: Id, report: DirectCallReport) -> Result<
     let short_code = Some(report.number).filter(is_short_code);
     let at = now();
     let [answered_at, ended_at] = [report.is_answered, report.is_over].map(|is| is.then_some(at));
+    let key = format!("{agent} {id}");
     let mut db = cx.store.write().await?;
+    let sql = "SELECT id FROM direct_call WHERE started_at > $1 AND agent = $2 AND id <> $3 LIMIT 1 OFFSET $4";
+    let is_full = db.exists(sql, args![at - HOUR, &agent, &key, CALLS_PER_HOUR_MAX - 1]).await?;
+    ensure!(!is_full, throttled("direct_call"));
     db.run("DELETE FROM direct_call WHERE started_at < $1", args![at - LIFETIME]).await?;
     let sql = "INSERT INTO direct_call (id, agent, short_code, started_at, answered_at, ended_at) \
         VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (id) DO UPDATE SET \
         answered_at = COALESCE(direct_call.answered_at, excluded.answered_at), \
         ended_at = COALESCE(direct_call.ended_at, excluded.ended_at)";
-    let key = format!("{agent} {id}");
     db.run(sql, args![key, &agent, &short_code, at, answered_at, ended_at]).await?;
     cx.commit(db, "direct_call.report", &id).await
 }
@@ -84,6 +90,7 @@ async fn report(cx: Context, Id { id }: Id, report: DirectCallReport) -> Result<
 async fn list(cx: Context, filter: DirectCallFilter, _: Empty) -> Result<List<DirectCall>> {
     let sql = "SELECT agent, short_code, started_at, answered_at, ended_at FROM direct_call \
         WHERE started_at >= $1 AND (agent = $2 OR $2 = '') ORDER BY started_at DESC LIMIT 100";
-    let values = args![filter.from.unwrap_or(Timestamp::EPOCH), filter.agent.unwrap_or_default()];
+    let from = filter.from.unwrap_or(Timestamp::EPOCH).max(now() - LIFETIME);
+    let values = args![from, filter.agent.unwrap_or_default()];
     Ok(cx.store.all::<DirectCall>(sql, values).await?.into())
 }

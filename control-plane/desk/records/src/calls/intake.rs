@@ -13,8 +13,8 @@ use desk_platform::store::{Db, args};
 use desk_platform::{Desk, audit, telemetry, webhooks};
 use mesh_web::request::header;
 use proto::centre::events::{
-    self, AGENT_INTERVAL, AgentInterval, Dialling, Monitoring, TICKET_ENDED, TICKET_MONITORED,
-    TICKET_QUEUED, TICKET_WRAPPED, TicketEnd,
+    self, AGENT_INTERVAL, AgentInterval, Dialling, Monitoring, TICKET_ASSIGNED, TICKET_ENDED,
+    TICKET_MONITORED, TICKET_QUEUED, TICKET_WRAPPED, TicketAssigned, TicketEnd,
 };
 use proto::centre::{MaybeKnown, MonitorMode};
 use serde::de::Error as _;
@@ -104,7 +104,8 @@ pub async fn store(desk: &Desk, event: &Event) -> Result<bool> {
     if let Some(call_id) = call_id {
         db.lock(call_id).await?;
     }
-    if kind != TICKET_MONITORED && test_calls::recognize(&mut db, data).await? {
+    let is_audited = [TICKET_MONITORED, TICKET_ASSIGNED].contains(&kind.as_str());
+    if !is_audited && test_calls::recognize(&mut db, data).await? {
         return db.commit().await.map(|()| false);
     }
     let transcribes = desk.config.engines.transcription.is_some();
@@ -113,7 +114,8 @@ pub async fn store(desk: &Desk, event: &Event) -> Result<bool> {
         "program.started" => Some(Source::ProgramStart),
         "program.ended" => Some(Source::ProgramEnd),
         TICKET_QUEUED | TICKET_ENDED => call_id.map(|_| Source::Ticket),
-        TICKET_WRAPPED | TICKET_MONITORED | AGENT_INTERVAL | "recording.stored" => None,
+        TICKET_WRAPPED | AGENT_INTERVAL | "recording.stored" => None,
+        TICKET_MONITORED | TICKET_ASSIGNED => None,
         // It may still arrive, and must then be redacted.
         "recording.failed" if transcribes => None,
         _ => return Ok(false),
@@ -135,6 +137,11 @@ pub async fn store(desk: &Desk, event: &Event) -> Result<bool> {
         TICKET_MONITORED => {
             let call_id = call_id.ok_or_else(|| serde_json::Error::missing_field("call_id"))?;
             audit_monitoring(&mut db, id, call_id, Monitoring::deserialize(data)?).await?;
+        }
+        TICKET_ASSIGNED => {
+            let TicketAssigned { ticket, supervisor, at, .. } = TicketAssigned::deserialize(data)?;
+            let row = [user_of(&supervisor), "call.assign", call_id.unwrap_or(&ticket)];
+            audit::add_once(&mut db, id, timestamp(at.0), row).await?;
         }
         AGENT_INTERVAL => match AgentInterval::deserialize(data)? {
             AgentInterval { status: MaybeKnown::Unknown(_), .. } => return Ok(false),

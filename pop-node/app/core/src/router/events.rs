@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 use std::ops::Range;
 
 use proto::centre::events::{
-    self, AGENT_INTERVAL, AgentInterval, TICKET_ENDED, TICKET_QUEUED, TICKET_WRAPPED, TicketEnd,
-    TicketWrapped, Time, Transfer,
+    self, AGENT_INTERVAL, AgentInterval, TICKET_ASSIGNED, TICKET_ENDED, TICKET_QUEUED,
+    TICKET_WRAPPED, TicketAssigned, TicketEnd, TicketWrapped, Time, Transfer,
 };
 use proto::centre::result::{ANSWERED, CONFLICT, UNKNOWN_QUEUE};
 use proto::control::Queue;
@@ -126,6 +126,20 @@ impl Router {
         let mut data = self.describe_ticket(ticket, history);
         data.extend(to_fields(&end));
         self.report(TICKET_ENDED, &[&ticket.id, "ended"], data);
+    }
+
+    pub(super) fn report_assigned(&mut self, ticket: &Ticket, supervisor: &str, slot: Slot) {
+        let agent = self.roster.name(slot).to_owned();
+        let unix_ms = self.clock.unix_ms;
+        let data = to_fields(&TicketAssigned {
+            ticket: ticket.id.clone(),
+            queue: ticket.queue.clone(),
+            call_id: ticket.call_id().map(str::to_owned),
+            supervisor: supervisor.to_owned(),
+            agent: agent.clone(),
+            at: Time(unix_ms),
+        });
+        self.report(TICKET_ASSIGNED, &[&ticket.id, &agent, &unix_ms.to_string(), "assigned"], data);
     }
 
     pub(super) fn report_wrapped(&mut self, slot: Slot, item: &Item, code: Option<&str>) {

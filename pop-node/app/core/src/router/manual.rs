@@ -39,13 +39,17 @@ impl Router {
         }
         let entry = self.tickets.get(id).ok_or(NO_CALLER)?;
         let slot = self.roster.find(name).ok_or(NO_AGENT)?;
-        let is_repeated = entry.assignment.is_some_and(|held| held.agent == slot);
+        let is_repeated = entry.ticket.channel == VOICE
+            && entry.assignment.is_some_and(|held| held.agent == slot);
         if !is_repeated {
             self.check_assignment(entry, slot, is_own)?;
         }
         self.change_ticket(id, |router, entry| {
             if !is_repeated {
                 router.start_offer(entry, slot);
+                if !is_own {
+                    router.report_assigned(&entry.ticket, &client.name, slot);
+                }
             }
             // The phone of an agent who has asked for the call answers by itself.
             if let Some(assignment) = &mut entry.assignment {

@@ -24,7 +24,7 @@ import {
   isTestCall,
   isWrappingUp,
 } from "../../records/tickets/items";
-import { describeObstacle, stateOf } from "../../records/tickets/names";
+import { describeObstacle, outageOf, stateOf } from "../../records/tickets/names";
 import { command, liveCallOf, takesCalls } from "../../records/tickets/phone";
 import { callObstacleOf } from "../../records/tickets/readiness";
 import { useCallAgent } from "../../records/tickets/supervision";
@@ -51,13 +51,13 @@ function Idle({ agent }: { agent?: Agent }) {
   const obstacle = callObstacleOf(agent, takesCalls());
   const { text, isSurprising } = describeObstacle(obstacle);
   const start = hasChannels ? t("Start taking calls and messages") : t("Start taking calls");
-  const titles = takesCalls()
+  const [waiting, notWaiting] = takesCalls()
     ? [t("Waiting for a call"), t("You are not taking calls")]
     : [t("Waiting for a message"), t("You are not taking messages")];
   return (
     <Empty
       icon={takesCalls() ? "phone" : "chat"}
-      title={titles[isAvailable && !isSurprising ? 0 : 1] ?? ""}
+      title={isAvailable && !isSurprising && !outageOf(agent) ? waiting : notWaiting}
     >
       <p>
         {isSurprising

@@ -35,6 +35,8 @@ fn an_agent_with_a_chat_takes_a_caller_out_of_turn_and_nobody_else_can() {
     let offers = scene.orders_of("second").into_iter();
     assert_eq!(offers.filter(|order| matches!(order, Order::Offer { .. })).count(), 1);
 
+    assert!(scene.events_of("ticket.assigned").is_empty());
+
     scene.refused("bea", take("second"), "conflict");
     scene.refused("boss", assign("second", "bea"), "conflict");
     scene.refused("ann", take("first"), "conflict");
@@ -52,6 +54,9 @@ fn a_supervisor_rings_any_available_agent_and_a_missed_caller_keeps_its_place() 
     let mut scene = with_waiting_calls(steps(&[step(0, &[("support", 1)])]));
     scene.refused("ann", take("first"), "not_found");
     scene.ok("boss", assign("first", "ann"));
+    scene.ok("boss", assign("first", "ann"));
+    let [event] = scene.events_of("ticket.assigned")[..] else { panic!("not one event") };
+    assert_eq!([&event["ticket"], &event["supervisor"], &event["agent"]], ["first", "boss", "ann"]);
     assert_eq!(scene.view("ann")["items"][1]["accepted"], false);
     let waiting = |scene: &mut Scene| {
         scene.ok("boss", json!({"type": "waiting"}));
@@ -72,8 +77,11 @@ fn nobody_overrides_a_required_skill_a_chosen_agent_or_a_status() {
         scene.refused("ann", take(ticket), "not_found");
         scene.refused("boss", assign(ticket, "ann"), "conflict");
     }
-    scene.ok("desk", json!({"type": "put", "ticket": "mail", "queue": "sales", "channel": "email"}));
+    scene
+        .ok("desk", json!({"type": "put", "ticket": "mail", "queue": "sales", "channel": "email"}));
     scene.refused("boss", assign("mail", "ann"), "conflict");
+    scene.refused("ann", take("ann"), "not_found");
+    scene.refused("ann", assign("first", "bea"), "forbidden");
     scene.refused("boss", take("first"), "malformed");
     scene.refused("boss", assign("first", "nobody"), "conflict");
     scene.hello("vendor", json!({"role": "supervisor", "mask": true}), Value::Null);
@@ -89,11 +97,19 @@ fn nobody_overrides_a_required_skill_a_chosen_agent_or_a_status() {
 }
 
 #[test]
-fn a_new_router_asks_to_try_again_until_it_knows_the_calls() {
+fn a_new_router_asks_to_try_again_and_then_keeps_a_caller_who_was_picked_up() {
     let mut scene = with_waiting_calls(Queue::default());
+    scene.ok("ann", take("first"));
     scene.replace_router();
-    scene.log_in("boss", "supervisor");
-    scene.refused("boss", assign("first", "ann"), "unavailable");
+    scene.agent("ann", json!({}));
+    scene.agent("bea", json!({}));
+    scene.refused("bea", take("first"), "unavailable");
+    scene.put(PROGRAMS, "first");
+    scene.wait(5.0);
+    scene.refused("bea", take("first"), "conflict");
+    scene.ok("ann", take("first"));
+    assert_eq!(scene.items("ann"), ["first offered"]);
+    assert_eq!(scene.view("ann")["items"][0]["accepted"], true);
 }
 
 #[test]
