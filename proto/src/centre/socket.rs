@@ -73,9 +73,10 @@ pub struct QueueStatus {
     /// The channels that have tickets in this queue, or an available agent for it.
     #[serde(default)]
     pub channels: BTreeMap<String, ChannelStatus>,
-    /// The channels for which an available agent, busy or not, fits a step that is open. Routers of 0.4.0 omit it.
+    /// The channels for which an available agent, busy or not, fits a step that is open. Each has the languages of
+    /// these agents, or null if one of them fits a step with `any_language`. Routers of 0.4.0 omit it.
     #[serde(default)]
-    pub staffed: Option<Vec<String>>,
+    pub staffed: Option<BTreeMap<String, Option<Vec<String>>>>,
 }
 
 /// The tickets of one channel in one queue, and the agents for them.

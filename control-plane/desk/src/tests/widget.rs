@@ -15,6 +15,7 @@ on_both!(
     a_closed_queue_shows_its_hours_and_asks_for_an_address,
     a_queue_is_closed_while_all_of_its_steps_are,
     a_visitor_is_told_before_writing_that_no_agent_is_there,
+    nobody_is_there_for_a_visitor_whose_language_only_absent_agents_speak,
     a_button_leads_from_the_bot_to_a_person,
     a_visitor_rates_and_comments_without_a_link,
     an_address_is_asked_for_first_never_or_after_two_minutes,
@@ -210,7 +211,7 @@ async fn a_visitor_is_told_before_writing_that_no_agent_is_there(site: Site) {
     set_up(&site, WITH_MAIL).await;
     let presence = Presence::of(&site.desk);
     let report = |channel: Option<&str>| {
-        let staffed = channel.map(|channel| vec![channel.to_owned()]);
+        let staffed = channel.map(|channel| [(channel.to_owned(), None)].into());
         let queue = QueueStatus { name: "support".into(), staffed, ..Default::default() };
         presence.update_queues(vec![queue]);
     };
@@ -244,6 +245,36 @@ async fn a_visitor_is_told_before_writing_that_no_agent_is_there(site: Site) {
     assert_eq!(told().await, nobody);
     presence.end_watch();
     assert_eq!(told().await, nothing);
+}
+
+async fn nobody_is_there_for_a_visitor_whose_language_only_absent_agents_speak(site: Site) {
+    set_up(&site, "").await;
+    site.user("bert", json!({ "roles": ["agent"], "skills": { "lang.de": 1 } })).await;
+    let presence = Presence::of(&site.desk);
+    presence.begin_watch();
+    let report = |languages: Value| {
+        let queue = json!({ "name": "support", "staffed": { "chat": languages } });
+        presence.update_queues(vec![serde_json::from_value(queue).unwrap()]);
+    };
+    let visitor = Visitor::new(&site, 1);
+    let is_away = async |language: &str| {
+        let chat = visitor.0.get(&format!("/chat/chat/messages?language={language}")).await;
+        chat["state"]["away"].is_object()
+    };
+    report(json!(["en"]));
+    assert!(is_away("de-AT").await);
+    assert!(!is_away("en").await);
+    // No agent speaks it, so any of them gets the chat.
+    assert!(!is_away("fr").await);
+
+    visitor
+        .write(&site, "Guten Tag, ich habe eine Frage zu meiner Rechnung und der Lieferung")
+        .await;
+    assert!(is_away("en").await);
+    for languages in [json!(["de", "en"]), Value::Null] {
+        report(languages);
+        assert!(!is_away("de").await);
+    }
 }
 
 async fn a_button_leads_from_the_bot_to_a_person(site: Site) {

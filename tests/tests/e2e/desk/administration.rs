@@ -175,7 +175,24 @@ async fn undo_a_deleted_step(page: &Page, api: &Api) -> Result<()> {
     save(page, "Publish").await?;
     let text = text_of(api, "acme-main-line").await?;
     ensure!(text.contains("2 = \"to-billing\""), "{text}");
-    Ok(())
+    undo_an_edit_made_while_publishing(page).await
+}
+
+async fn undo_an_edit_made_while_publishing(page: &Page) -> Result<()> {
+    let hold = "(send, held) => (...all) => held.promise.then(() => send(...all))";
+    page.run(&format!("window.fetch = ({hold})(fetch, window.held = Promise.withResolvers())"))
+        .await?;
+    click(page, "Publish").await?;
+    let is_busy = "document.querySelector('[type=submit][aria-disabled=true]')";
+    page.wait_for(is_busy).await?;
+    fill(page, "[name='steps.choice.say.en']", "Typed meanwhile").await?;
+    page.run("held.resolve()").await?;
+    page.wait_for(&format!(
+        "!{is_busy} && document.querySelector('[aria-label=Redo][aria-disabled=true]')"
+    ))
+    .await?;
+    page.click("[aria-label=Undo]").await?;
+    page.wait_for("!document.querySelector('.topbar .badge')").await
 }
 
 async fn undo_the_menu_of_a_number(page: &Page) -> Result<()> {

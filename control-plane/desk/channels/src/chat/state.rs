@@ -7,6 +7,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::Result;
+use desk_platform::access::users::spoken_language;
+use desk_platform::language::{primary, read_tag};
 use desk_platform::store::{Db, args};
 use desk_platform::{DAY, Desk, MINUTE, Timestamp, now};
 use desk_records::conversations::attachments::public_path;
@@ -86,7 +88,8 @@ impl ChatState {
         state.is_with_bot = ongoing.is_some_and(|it| it.state == State::Bot);
         if ongoing.map_or(!channel.bot, |_| state.is_waiting) {
             let queue = ongoing.map_or(&channel.queue, |it| &it.queue);
-            state.away = Away::of_queue(desk, &mut db, channel, queue).await?;
+            let language = ongoing.map_or(language, |it| it.language.as_deref());
+            state.away = Away::of_queue(desk, &mut db, channel, queue, language).await?;
             if state.away.is_none() {
                 state.wait_minutes = usual_wait(desk, &mut db, &channel.name).await?;
             }
@@ -208,7 +211,7 @@ async fn describe_rating(
     }))
 }
 
-/// Values by queue or channel that all visitors share, and that are computed once a minute.
+/// Values by queue, channel or language that all visitors share, and that are computed once a minute.
 #[derive(Default)]
 struct Cache<T>(Mutex<HashMap<String, (Timestamp, T)>>);
 
@@ -231,10 +234,13 @@ impl Away {
         db: &mut Db,
         channel: &Channel,
         queue: &str,
+        language: Option<&str>,
     ) -> Result<Option<Self>> {
         let hours = BusinessHours::of_queue_and_steps(db, queue).await?;
         if hours.is_open(now()) {
-            let is_unstaffed = Presence::of(desk).is_unstaffed(queue, !channel.policy.is_manual());
+            let is_offered = !channel.policy.is_manual();
+            let is_unstaffed = Presence::of(desk).is_unstaffed(queue, is_offered)
+                || (is_offered && lacks_speaker(desk, db, queue, language).await?);
             return Ok(is_unstaffed.then(Self::default));
         }
         let cache = desk.state::<Cache<Self>>();
@@ -245,6 +251,25 @@ impl Away {
             Some(cache.set(queue, Self { is_closed: true, next_opening, periods }))
         }))
     }
+}
+
+#[derive(Clone, Default)]
+struct IsSpoken(bool);
+
+/// Returns whether a chat in this language would wait for an agent who speaks it.
+async fn lacks_speaker(desk: &Desk, db: &mut Db, queue: &str, tag: Option<&str>) -> Result<bool> {
+    // A visitor chooses the tag. Its two or three letters bound the cache.
+    let tag = tag.and_then(read_tag).unwrap_or_default();
+    let language = primary(&tag);
+    if !Presence::of(desk).lacks_language(queue, language) {
+        return Ok(false);
+    }
+    let cache = desk.state::<Cache<IsSpoken>>();
+    if let Some(IsSpoken(is_spoken)) = cache.get(language) {
+        return Ok(is_spoken);
+    }
+    let is_spoken = spoken_language(db, language).await?.is_some();
+    Ok(cache.set(language, IsSpoken(is_spoken)).0)
 }
 
 #[derive(Clone, Default)]

@@ -135,10 +135,18 @@ impl Presence {
         let roster = self.roster();
         let staffed = roster.queues.get(queue).and_then(|queue| queue.staffed.as_ref());
         let lacks_agent = match is_offered {
-            true => staffed.is_some_and(|channels| channels.iter().all(|it| it != "chat")),
+            true => staffed.is_some_and(|channels| !channels.contains_key("chat")),
             false => roster.connected.is_empty(),
         };
         roster.watched_since.is_some() && lacks_agent
+    }
+
+    /// Returns whether a queue routes by language, and none of its available agents for chats speaks this one.
+    pub fn lacks_language(&self, queue: &str, language: &str) -> bool {
+        let roster = self.roster();
+        let queue = roster.queues.get(queue).filter(|_| roster.watched_since.is_some());
+        let spoken = queue.and_then(|queue| queue.staffed.as_ref()?.get("chat")?.as_ref());
+        spoken.is_some_and(|spoken| spoken.iter().all(|it| it != language))
     }
 
     /// Returns the items that meet a condition, with their agents, and none while the router is unreachable.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pop_core::token::Claims;
+use proto::centre::LANGUAGE_PREFIX;
 use proto::control::Centre;
 
 use super::agent::{Agent, channels};
@@ -90,6 +91,16 @@ impl Roster {
     pub(super) fn with_skill(&self, mut agents: AgentSet, skill: &str) -> AgentSet {
         agents.retain(self.skills.get(skill).unwrap_or(&AgentSet::default()));
         agents
+    }
+
+    /// Returns the languages that an agent of any of the groups speaks.
+    pub(super) fn languages(&self, groups: &[AgentSet]) -> Vec<String> {
+        let skills = self.skills.range(LANGUAGE_PREFIX.to_owned()..);
+        let languages = skills
+            .map_while(|(skill, holders)| Some((skill.strip_prefix(LANGUAGE_PREFIX)?, holders)));
+        let spoken =
+            languages.filter(|(_, holders)| groups.iter().any(|it| it.intersects(holders)));
+        spoken.map(|(language, _)| language.to_owned()).collect()
     }
 
     pub(super) fn has_room_for(&self, claims: &Claims) -> bool {

@@ -116,12 +116,23 @@ impl Router {
         }
     }
 
-    fn staffed_channels(&self, queue: &QueueRules) -> Vec<String> {
-        let staffed = self.roster.pools.iter().filter(|(_, pool)| {
-            let mut open = queue.steps.iter().filter(|step| step.is_open);
-            open.any(|step| !pool.available.intersection(&step.skilled).is_empty())
-        });
-        staffed.map(|(channel, _)| channel.clone()).collect()
+    fn staffed_channels(&self, queue: &QueueRules) -> BTreeMap<String, Option<Vec<String>>> {
+        let mut staffed = BTreeMap::new();
+        for (channel, pool) in &self.roster.pools {
+            let steps = queue
+                .steps
+                .iter()
+                .filter(|it| it.is_open && it.skilled.intersects(&pool.available));
+            if steps.clone().any(|step| step.config.any_language) {
+                staffed.insert(channel.clone(), None);
+                continue;
+            }
+            let groups = Vec::from_iter(steps.map(|it| it.skilled.intersection(&pool.available)));
+            if !groups.is_empty() {
+                staffed.insert(channel.clone(), Some(self.roster.languages(&groups)));
+            }
+        }
+        staffed
     }
 
     fn count_agents_by_channel(&self, status: &mut QueueStatus, queue: &QueueRules) {

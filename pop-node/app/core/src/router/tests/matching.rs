@@ -97,20 +97,34 @@ fn a_caller_keeps_the_place_when_the_next_team_takes_over() {
     assert_eq!([scene.serve("night"), scene.serve("night")], ["b", "a"]);
 }
 
+fn staffed(scene: &Scene) -> serde_json::Value {
+    json!(scene.router.status(scene.now).queues[1].staffed)
+}
+
 #[test]
 fn a_channel_is_staffed_while_an_available_agent_fits_an_open_step() {
     let team =
         |name, calendar: &str| QueueStep { calendar: calendar.into(), ..step(0, &[(name, 1)]) };
     let mut scene = Scene::new(steps(&[team("riyadh", "morning"), team("manila", "afternoon")]));
-    let staffed = |scene: &Scene| scene.router.status(scene.now).queues[1].staffed.clone().unwrap();
     scene.agent("night", json!({"skills": {"manila": 1}, "capacity": {"chat": 1}}));
-    assert_eq!(staffed(&scene), [""; 0]);
+    assert_eq!(staffed(&scene), json!({}));
     scene.agent("day", json!({"skills": {"riyadh": 1}, "capacity": {"voice": 1}}));
-    assert_eq!(staffed(&scene), ["voice"]);
+    assert_eq!(staffed(&scene), json!({"voice": []}));
     scene.wait(120.0);
-    assert_eq!(staffed(&scene), ["chat"]);
+    assert_eq!(staffed(&scene), json!({"chat": []}));
     scene.ok("night", json!({"type": "status", "status": "away"}));
-    assert_eq!(staffed(&scene), [""; 0]);
+    assert_eq!(staffed(&scene), json!({}));
+}
+
+#[test]
+fn a_channel_is_staffed_in_its_agents_languages_unless_their_step_takes_any() {
+    let seniors = QueueStep { any_language: true, ..step(9, &[("senior", 1)]) };
+    let mut scene = Scene::new(steps(&[step(0, &[("junior", 1)]), seniors]));
+    scene.agent("ann", json!({"skills": {"junior": 1, "lang.de": 1}, "capacity": {"chat": 1}}));
+    scene.agent("other-team", json!({"skills": {"lang.fr": 1}, "capacity": {"chat": 1}}));
+    assert_eq!(staffed(&scene), json!({"chat": ["de"]}));
+    scene.agent("bob", json!({"skills": {"senior": 1}, "capacity": {"chat": 1}}));
+    assert_eq!(staffed(&scene), json!({"chat": null}));
 }
 
 #[test]

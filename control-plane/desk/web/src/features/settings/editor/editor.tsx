@@ -273,7 +273,7 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
   const undoing = useUndo(
     draft.values,
     (values) => state.setDraft((it) => ({ ...it, values })),
-    state.isBusy,
+    state,
   );
   const body: BodyProps = {
     ...{ form, fields, values, storedName, onUpdate: update },

@@ -10,15 +10,22 @@ const UNDO_MAX = 100;
 const isTextField = (target: EventTarget | null) =>
   target instanceof Element && target.matches("textarea, input:not([type=checkbox], [type=file])");
 
-/** `isSaving`: a change then is only the server's way of writing the same values. */
-export function useUndo(values: Values, setValues: (values: Values) => void, isSaving: boolean) {
+export function useUndo(
+  values: Values,
+  setValues: (values: Values) => void,
+  { isBusy: isSaving, isEdited }: { isBusy: boolean; isEdited: boolean },
+) {
   const [{ past, future }, setStacks] = useState({ past: [] as Values[], future: [] as Values[] });
   const last = useRef({ values, isSaving, field: null as Element | null });
   useLayoutEffect(() => {
     const before = last.current;
     last.current = { ...before, values, isSaving };
-    if (before.values === values || before.isSaving) return;
-    if (canonical(before.values) === canonical(values)) return;
+    // Saving brings the server's way of writing the same values. An edit meanwhile is a change.
+    if (before.isSaving && !isEdited) {
+      last.current.field = null;
+      return;
+    }
+    if (before.values === values || canonical(before.values) === canonical(values)) return;
     const field = isTextField(document.activeElement) ? document.activeElement : null;
     last.current.field = field;
     // What is typed into one field is undone at once.

@@ -5,16 +5,23 @@ import { Check, FormDialog, type Values } from "../../../platform/form";
 import { editHref } from "../collection";
 import { backendOf } from "../editor/backends";
 import { convert, refreshLists } from "../editor/draft";
+import { asList, asValues } from "../form/shape";
 import { useTelephony } from "../form/sources";
 import { t } from "../language";
+import type { TelephonyObject } from "./list";
 
 export const useQueues = () =>
-  useTelephony().data?.objects.filter(({ kind }) => kind === "queue") ?? [];
+  (useTelephony().data?.objects.filter(({ kind }) => kind === "queue") ?? []) as TelephonyObject[];
+
+const hasHours = ({ calendar, steps }: TelephonyObject["values"]) => {
+  const all = asList(steps);
+  return calendar || (all.length > 0 && all.every((step) => asValues(step).calendar));
+};
 
 /** Returns the names of the queues that are always open, and that the user may change. */
 export const useQueuesWithoutHours = () =>
   useQueues().flatMap(({ name, values, set }) =>
-    values.calendar || set || !can("admin") ? [] : name,
+    hasHours(values) || set || !can("admin") ? [] : name,
   );
 
 export function ApplyDialog({ calendar, queues }: { calendar: string; queues: string[] }) {

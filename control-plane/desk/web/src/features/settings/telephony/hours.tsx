@@ -66,7 +66,9 @@ function Now({ text }: { text: string }) {
 }
 
 function ClosingDialog({ name, text, values, version, used_by }: TelephonyObject) {
-  const staying = useQueues().flatMap((it) => (it.values.calendar === name ? [] : it.name));
+  const staying = useQueues()
+    .map((queue) => queue.name)
+    .filter((queue) => !used_by?.includes(`queue/${queue}`));
   // Swedish dates are those of ISO 8601.
   const today = new Date().toLocaleDateString("sv", {
     timeZone: asText(values.time_zone) || "UTC",
