@@ -16,6 +16,7 @@ on_both!(
     a_call_that_stays_with_the_bot_has_its_own_row,
     reconciling_counts_a_rejected_stranger_once,
     a_warm_transfer_is_one_answered_call_and_no_wait,
+    an_upgrade_keeps_the_repeated_calls_of_an_erased_caller,
     a_first_call_is_resolved_until_the_customer_comes_back,
     a_first_conversation_is_resolved_until_the_customer_comes_back,
 );
@@ -187,6 +188,17 @@ async fn a_warm_transfer_is_one_answered_call_and_no_wait(site: Site) {
             [false, is_warm]
         );
     }
+}
+
+async fn an_upgrade_keeps_the_repeated_calls_of_an_erased_caller(site: Site) {
+    for number in 1..=2 {
+        site.receive(&call(number, PHONE, MONDAY + number * 5 * MINUTE, &json!({}))).await;
+    }
+    assert_eq!(totals(&site, "repeat_contacts").await, json!([1]));
+    site.sql("UPDATE call SET contact_id = NULL").await;
+    // 0.4.0 has not filled these.
+    site.sql("UPDATE ticket SET cached_is_warm_transfer = NULL, cached_call_result = NULL, cached_first_contact = NULL").await;
+    assert_eq!(totals(&site, "repeat_contacts").await, json!([1]));
 }
 
 const FIRST_CONTACTS: &str = "first_contacts first_contacts_resolved first_contact_resolution";

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use desk_platform::mesh::unix_ms;
-use desk_platform::{HOUR, MINUTE, SECOND, Timestamp, advance_clock, now};
+use desk_platform::{DAY, HOUR, MINUTE, SECOND, Timestamp, advance_clock, now};
 use desk_records::conversations::presence::Presence;
 use serde_json::{Value, json};
 
@@ -14,8 +14,10 @@ use super::text_reports::{arrive, change};
 
 on_both!(
     a_tile_has_the_reports_service_level_and_a_status_against_its_target,
+    the_last_hour_of_a_tile_reaches_into_yesterday_as_that_of_an_alert_does,
     waiting_conversations_are_in_the_order_of_their_deadlines_and_raise_an_alert,
     an_alert_waits_for_its_condition_to_last_and_does_not_flap,
+    an_instance_without_the_router_leaves_the_alerts_to_one_that_watches_it,
     a_long_wait_and_a_long_call_raise_alerts_unless_they_are_turned_off,
 );
 
@@ -92,6 +94,18 @@ async fn a_tile_has_the_reports_service_level_and_a_status_against_its_target(si
     }
 }
 
+async fn the_last_hour_of_a_tile_reaches_into_yesterday_as_that_of_an_alert_does(site: Site) {
+    set_rules(&site.api, "service_level_customers = 2").await;
+    let midnight = now().floor(DAY) + DAY;
+    advance_clock((midnight + 20 * MINUTE).since(now()));
+    receive_calls(&site, 1, midnight - 10 * MINUTE, &[60]).await;
+    receive_calls(&site, 2, midnight + 10 * MINUTE, &[5]).await;
+    let mut alerts = Alerts { site: &site, now: now() };
+    assert_eq!(alerts.after(SECOND, "service_level").await, json!([[0.5]]));
+    let tile = site.api.get("/v1/live/summary").await["channels"][0].take();
+    assert_eq!(pick(&tile, "service_level status"), json!([1.0, "at_risk"]));
+}
+
 async fn waiting_conversations_are_in_the_order_of_their_deadlines_and_raise_an_alert(site: Site) {
     site.channel("api", &mock(accept).await.0, "reply_minutes = 30").await;
     site.channel("telegram", &mock(accept).await.0, "queue = 'sales'\nreply_minutes = 5").await;
@@ -155,6 +169,26 @@ async fn an_alert_waits_for_its_condition_to_last_and_does_not_flap(site: Site) 
         assert_eq!(alerts.after(SECOND, "kind").await, json!([]));
         assert_eq!(alerts.after(15 * SECOND, "kind customers").await, expected);
     }
+}
+
+async fn an_instance_without_the_router_leaves_the_alerts_to_one_that_watches_it(site: Site) {
+    let other = site.sibling(&|text| text).await;
+    Presence::of(&site.desk).begin_watch();
+    report_queue(&site, true, &json!({ "voice": { "waiting": 1, "unservable": 1 } }));
+    let start = now();
+    let mut watching = Alerts { site: &site, now: start };
+    let mut disconnected = Alerts { site: &other, now: start };
+    let fields = "kind since ended_at";
+    let since = start + 5 * SECOND;
+    for seconds in (0..60).step_by(5) {
+        let expected = if seconds < 15 { json!([]) } else { json!([["no_agent", since, null]]) };
+        assert_eq!(watching.after(5 * SECOND, fields).await, expected, "{seconds}");
+        assert_eq!(disconnected.after(5 * SECOND, fields).await, expected, "{seconds}");
+    }
+
+    // The watching instance has stopped.
+    let ended = disconnected.after(30 * SECOND, fields).await;
+    assert_eq!(ended, json!([["no_agent", since, disconnected.now]]));
 }
 
 async fn a_long_wait_and_a_long_call_raise_alerts_unless_they_are_turned_off(site: Site) {

@@ -13,6 +13,7 @@ use super::site::{PHONE, Site, call};
 
 on_both!(
     a_scheduled_report_goes_once_to_those_who_may_read_it_then,
+    a_waiting_mail_is_replaced_by_send_now_and_ends_with_its_recipients_role,
     a_restore_repeats_no_report,
     a_report_that_cannot_be_sent_is_a_finding_until_it_was_sent,
 );
@@ -92,6 +93,25 @@ async fn a_scheduled_report_goes_once_to_those_who_may_read_it_then(site: Site) 
     send_due(&site.desk).await.unwrap();
     let subjects = queued_mails(&site).await.into_iter().map(|mut mail| mail["subject"].take());
     assert_eq!(Vec::from_iter(subjects), ["Support, 2027-01-06", "Support, 2027-01-09"]);
+}
+
+async fn a_waiting_mail_is_replaced_by_send_now_and_ends_with_its_recipients_role(site: Site) {
+    let sue = prepare(&site).await;
+    let mut report = daily(&[&sue]);
+    report["query"] = "channel=email&hours=business".into();
+    let id = site.api.send("POST /v1/saved-reports", report).await.id();
+    for _ in 0..3 {
+        site.api.ask(&format!("POST /v1/saved-reports/{id}/runs")).await.ok();
+    }
+    site.run_jobs(now()).await;
+    let mails = queued_mails(&site).await;
+    let [mail] = &mails[..] else { panic!("{mails:?}") };
+    assert!(mail["text"].as_str().unwrap().contains("Counted hours: Business hours"), "{mail}");
+
+    set_role(&site, &sue, "sue", "agent").await;
+    advance_clock(HOUR);
+    site.run_jobs(now()).await;
+    assert_eq!(queued_mails(&site).await, [""; 0]);
 }
 
 async fn a_restore_repeats_no_report(site: Site) {

@@ -357,7 +357,7 @@ async fn save_and_send(page: &Page, api: &Api, mail: &MailServer) -> Result<()> 
     has_loaded(page, r"Saved reports.*Hotline\s+7 days\s+Weekly").await?;
     click(page, "Send now").await?;
     let text = mail.wait_for("Subject: Hotline").await?.replace("=\n", "");
-    for part in ["Incoming calls: 25", "After hours: 3", ".csv\""] {
+    for part in ["Incoming calls: 25", "After hours: 3", ".csv\"", "Content-Type: text/csv"] {
         ensure!(text.contains(part), "{text}");
     }
     shows(page, r"Hotline.*Sent to Lead.*Not sent to you").await?;

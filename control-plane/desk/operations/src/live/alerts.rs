@@ -8,6 +8,7 @@ use desk_platform::http::{Context, Empty, List, NoParams};
 use desk_platform::settings::Section as _;
 use desk_platform::store::Db;
 use desk_platform::{Desk, MINUTE, SECOND, Timestamp};
+use desk_records::conversations::presence::Presence;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +17,10 @@ use super::rules::Rules;
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(5);
 const ROW: &str = "alerts";
+/// While there are alerts, an instance that watches the router writes the row at least this often.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
+/// After this time without such a write, an instance that cannot reach the router updates the alerts.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub(super) struct LiveAlert {
@@ -31,6 +36,13 @@ pub(super) struct LiveAlert {
 struct Tracked {
     alert: LiveAlert,
     is_raised: bool,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Stored {
+    alerts: Vec<Tracked>,
+    /// The last write of an instance that watches the router.
+    watched_at: Timestamp,
 }
 
 fn raise_delay(kind: AlertKind, rules: &Rules) -> Duration {
@@ -68,26 +80,33 @@ fn track(known: &[Tracked], found: Vec<Condition>, rules: &Rules, now: Timestamp
 }
 
 /// Begins anew if only another version can read the row.
-async fn load(db: &mut Db) -> Result<Vec<Tracked>> {
+async fn load(db: &mut Db) -> Result<Stored> {
     let row = db.meta(ROW).await?;
     Ok(row.and_then(|row| serde_json::from_str(&row).ok()).unwrap_or_default())
 }
 
-/// Writes only if something has changed.
 pub async fn update(desk: &Desk, now: Timestamp) -> Result<()> {
+    let is_watching = !Presence::of(desk).queues().is_empty();
     let rules = Rules::load(&mut desk.store.read().await?).await?;
     let found = conditions::find(desk, &rules, now).await?;
     let known = load(&mut desk.store.read().await?).await?;
-    let next = track(&known, found, &rules, now);
-    if next == known {
+    let age = known.watched_at.abs_diff(now);
+    // It would end the alerts about calls, and drop those that are about to be raised.
+    if !is_watching && age < WATCH_TIMEOUT {
         return Ok(());
     }
+    let alerts = track(&known.alerts, found, &rules, now);
+    let needs_renewal = is_watching && !alerts.is_empty() && age >= RENEWAL_INTERVAL;
+    if alerts == known.alerts && !needs_renewal {
+        return Ok(());
+    }
+    let next = Stored { alerts, watched_at: if is_watching { now } else { known.watched_at } };
     let mut db = desk.store.write().await?;
     db.set_meta(ROW, &serde_json::to_string(&next)?).await?;
     db.commit().await
 }
 
 pub(super) async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<LiveAlert>> {
-    let tracked = load(&mut cx.store.read().await?).await?.into_iter();
+    let tracked = load(&mut cx.store.read().await?).await?.alerts.into_iter();
     Ok(Vec::from_iter(tracked.filter(|it| it.is_raised).map(|it| it.alert)).into())
 }

@@ -1,24 +1,19 @@
 //! Finds what is beyond a threshold now. There is at most one of each kind for a queue's channels, or for a call.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use anyhow::Result;
 use desk_platform::ids::UserId;
 use desk_platform::mesh::timestamp;
 use desk_platform::store::{Db, args};
-use desk_platform::{Desk, HOUR, MINUTE, SECOND, Timestamp};
+use desk_platform::{Desk, MINUTE, SECOND, Timestamp};
 use desk_records::conversations::presence::Presence;
 use proto::centre::{Item, QueueStatus, TicketKind, VOICE};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Mutex;
 
-use super::levels::{Channels, Level, recent_start};
+use super::levels::{Channels, Level, read_recent};
 use super::rules::{ChannelGroup, Rules};
-use crate::reports::today::{LiveHour, read_quarters};
-
-const LEVELS_LIFETIME: Duration = Duration::from_secs(30);
 
 /// The most urgent first.
 #[derive(
@@ -160,10 +155,6 @@ fn find_long_calls(presence: &Presence, began_by: Timestamp) -> Vec<Condition> {
     conditions.collect()
 }
 
-/// With the time at which they were read.
-#[derive(Default)]
-struct RecentQuarters(Mutex<(Timestamp, Vec<LiveHour>)>);
-
 async fn find_low_levels(
     desk: &Desk,
     db: &mut Db,
@@ -172,16 +163,9 @@ async fn find_low_levels(
 ) -> Result<Vec<Condition>> {
     let channels = Channels::load(db).await?;
     let targets = rules.targets(db).await?;
-    let cache = desk.state::<RecentQuarters>();
-    let (read_at, quarters) = &mut *cache.0.lock().await;
-    if read_at.abs_diff(now) >= LEVELS_LIFETIME {
-        let calls = recent_start(Duration::ZERO, now)..now + HOUR;
-        let conversations = channels.earliest_recent(now)..now + HOUR;
-        *quarters = read_quarters(db, &calls, &conversations).await?;
-        *read_at = now;
-    }
+    let quarters = read_recent(desk, db, &channels, now).await?;
     let mut levels = BTreeMap::new();
-    for quarter in quarters.iter().filter(|quarter| channels.is_recent(quarter, now)) {
+    for quarter in &quarters {
         let key = (quarter.queue.as_str(), channels.group_of(quarter));
         levels.entry(key).or_insert((quarter.from, Level::default())).1.add(quarter);
     }

@@ -7,15 +7,18 @@ use anyhow::Result;
 use desk_platform::config::parse_toml;
 use desk_platform::documents::Document;
 use desk_platform::store::Db;
-use desk_platform::{DAY, HOUR, MINUTE, Timestamp};
+use desk_platform::{DAY, Desk, HOUR, MINUTE, Timestamp};
 use desk_records::conversations::channel::policy::Policy;
 use desk_records::conversations::channel::{CALL, DOCUMENT, VOICEMAIL};
 use proto::centre::VOICE;
 use schemars::JsonSchema;
 use serde::Serialize;
+use tokio::sync::Mutex;
 
 use super::rules::{ChannelGroup, Targets};
-use crate::reports::today::LiveHour;
+use crate::reports::today::{LiveHour, read_quarters};
+
+const RECENT_LIFETIME: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Level {
@@ -59,13 +62,13 @@ impl Channels {
 
     /// Returns whether a quarter belongs to the last hour. A conversation counts at its arrival, but is late only
     /// after its channel's reply time, so the hour begins that much earlier.
-    pub(super) fn is_recent(&self, quarter: &LiveHour, now: Timestamp) -> bool {
+    fn is_recent(&self, quarter: &LiveHour, now: Timestamp) -> bool {
         let reply_time = self.policy_of(quarter).map_or(Duration::ZERO, Policy::reply_time);
         quarter.from >= recent_start(reply_time, now)
     }
 
     /// Returns the start of the earliest quarter that can be recent.
-    pub(super) fn earliest_recent(&self, now: Timestamp) -> Timestamp {
+    fn earliest_recent(&self, now: Timestamp) -> Timestamp {
         recent_start(self.0.values().map(Policy::reply_time).max().unwrap_or_default(), now)
     }
 
@@ -74,8 +77,30 @@ impl Channels {
     }
 }
 
-pub(super) fn recent_start(reply_time: Duration, now: Timestamp) -> Timestamp {
+fn recent_start(reply_time: Duration, now: Timestamp) -> Timestamp {
     (now - HOUR - reply_time.min(DAY)).floor(15 * MINUTE)
+}
+
+/// With the time at which they were read.
+#[derive(Default)]
+struct RecentQuarters(Mutex<(Timestamp, Vec<LiveHour>)>);
+
+/// Returns the quarters of the last hour, which may have begun yesterday, in the order of time.
+pub(super) async fn read_recent(
+    desk: &Desk,
+    db: &mut Db,
+    channels: &Channels,
+    now: Timestamp,
+) -> Result<Vec<LiveHour>> {
+    let cache = desk.state::<RecentQuarters>();
+    let (read_at, quarters) = &mut *cache.0.lock().await;
+    if read_at.abs_diff(now) >= RECENT_LIFETIME {
+        let calls = recent_start(Duration::ZERO, now)..now + HOUR;
+        let conversations = channels.earliest_recent(now)..now + HOUR;
+        *quarters = read_quarters(db, &calls, &conversations).await?;
+        *read_at = now;
+    }
+    Ok(quarters.iter().filter(|quarter| channels.is_recent(quarter, now)).cloned().collect())
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -111,9 +136,9 @@ pub(super) struct LiveChannel {
 /// `quarters` are in the order of time.
 pub(super) fn summarize(
     quarters: &[&LiveHour],
+    recent_quarters: &[LiveHour],
     channels: &Channels,
     targets: &Targets,
-    now: Timestamp,
 ) -> Vec<LiveChannel> {
     let groups = targets.iter().map(|(&group, &target_percent)| {
         let own = Vec::from_iter(quarters.iter().filter(|it| channels.group_of(it) == group));
@@ -123,9 +148,9 @@ pub(super) fn summarize(
         for quarter in own.iter().filter(|quarter| quarter.counted > 0) {
             day.add(quarter);
             trend.extend(day.share().map(|share| (quarter.from, share)));
-            if channels.is_recent(quarter, now) {
-                recent.add(quarter);
-            }
+        }
+        for quarter in recent_quarters.iter().filter(|it| channels.group_of(it) == group) {
+            recent.add(quarter);
         }
         let status = match (day.is_below(target_percent), recent.is_below(target_percent)) {
             (true, _) => TargetStatus::BelowTarget,

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 pub use self::alerts::update as update_alerts;
 use self::levels::{Channels, LiveChannel};
 use self::rules::{ChannelGroup, Rules};
-use crate::reports::today::Today;
+use crate::reports::today::{LiveHour, Today};
 
 const CONVERSATIONS_PER_AGENT: i64 = 8;
 
@@ -163,8 +163,8 @@ struct LiveSummary {
 async fn summarize(cx: Context, query: SummaryQuery, _: Empty) -> Result<LiveSummary> {
     let queue = query.queue.unwrap_or_default();
     let quarters = Today { time_zone: query.time_zone }.quarters(&cx).await?;
-    let quarters =
-        Vec::from_iter(quarters.iter().filter(|it| queue.is_empty() || it.queue == queue));
+    let is_chosen = |quarter: &LiveHour| queue.is_empty() || quarter.queue == queue;
+    let quarters = Vec::from_iter(quarters.iter().filter(|it| is_chosen(it)));
     let pending = "SELECT agent, COUNT(*) FROM conversation \
         WHERE state = 'active' AND work_status <> 'open' AND agent IS NOT NULL GROUP BY agent";
     let next_shift = "SELECT started_at, COUNT(*) AS agents FROM shift WHERE started_at > $1 AND started_at <= $2 \
@@ -173,8 +173,10 @@ async fn summarize(cx: Context, query: SummaryQuery, _: Empty) -> Result<LiveSum
     let mut db = cx.store.read().await?;
     let targets = Rules::load(&mut db).await?.targets(&mut db).await?;
     let channels = Channels::load(&mut db).await?;
+    let mut recent = levels::read_recent(&cx, &mut db, &channels, now).await?;
+    recent.retain(is_chosen);
     Ok(LiveSummary {
-        channels: levels::summarize(&quarters, &channels, &targets, now),
+        channels: levels::summarize(&quarters, &recent, &channels, &targets),
         pending: db.all::<(String, i64)>(pending, args![]).await?.into_iter().collect(),
         next_shift: db.one(next_shift, args![now, now + 12 * HOUR, &queue]).await?,
     })

@@ -77,7 +77,14 @@ pub(super) fn lookups() -> [(&'static str, String); 8] {
         ("wrap_ms", WRAP_MS.to_owned()),
         ("is_outbound", IS_OUTBOUND.to_owned()),
         ("is_first", flag(&is_first)),
-        ("is_repeat", flag(&format!("{is_last} AND {is_repeat}"))),
+        // What 0.4.0 has copied cannot be looked up again once the caller is erased.
+        (
+            "is_repeat",
+            format!(
+                "COALESCE(t.cached_is_repeat, {})",
+                flag(&format!("{is_last} AND {is_repeat}"))
+            ),
+        ),
         (
             "score",
             format!("COALESCE((SELECT score FROM survey WHERE id = t.call_id AND {is_last}), 0)"),
@@ -165,7 +172,7 @@ async fn clear_resolved(db: &mut Db, contact: &ContactId, returned_at: Timestamp
 }
 
 async fn find_caller(db: &mut Db, call: &CallId) -> Result<Option<(ContactId, Timestamp)>> {
-    let sql = "SELECT contact_id, started_at FROM call WHERE id = $1 AND contact_id IS NOT NULL";
+    let sql = "SELECT contact_id, started_at FROM call WHERE id = $1 AND is_outbound = 0 AND contact_id IS NOT NULL";
     db.one(sql, args![call]).await
 }
 

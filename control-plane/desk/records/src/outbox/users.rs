@@ -10,6 +10,7 @@ use desk_platform::documents::Document;
 use desk_platform::error::{Retry, conflict, invalid};
 use desk_platform::jobs::{self, Job};
 use desk_platform::maintenance::BackupRestored;
+use desk_platform::roles::Scope;
 use desk_platform::security::Security;
 use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Db, FOR_UPDATE, Treatment, args, label};
@@ -46,6 +47,13 @@ pub enum Purpose {
 }
 
 impl Purpose {
+    /// Returns whether a user may get such a mail.
+    pub fn allows(self, user: &User) -> bool {
+        let mut roles = user.rights.roles.iter();
+        let reads_reports = roles.any(|role| role.scopes().contains(&Scope::Supervise));
+        !user.rights.is_disabled && (self != Self::Report || reads_reports)
+    }
+
     const fn has_login_link(self) -> bool {
         matches!(self, Self::Invitation | Self::Reset)
     }
@@ -109,8 +117,8 @@ pub(crate) async fn find_channel_for(
     found.ok_or_else(|| conflict("NO_MAIL_CHANNEL", format!("no e-mail channel sends {what}"), fix))
 }
 
-/// Queues a mail, and returns the id of its row. The row is deleted if the user is disabled, or has another
-/// address, before it is sent.
+/// Queues a mail, and returns the id of its row. The row is deleted if the user may no longer get it, or has
+/// another address, before it is sent.
 pub async fn mail_user(desk: &Desk, db: &mut Db, user: &User, mail: UserMail) -> Result<String> {
     let bytes = mail.file.as_ref().map_or(0, |file| file.text.len());
     ensure!(bytes <= FILE_BYTES_MAX, invalid("", "the attachment is larger than 10 MiB"));
@@ -191,7 +199,7 @@ impl SendToUser {
             db.one(sql, args![&self.id]).await?.unwrap_or_default();
         let user = User::find(db, "id", &id).await?;
         let unread = "SELECT id FROM notification WHERE account_id = $1 AND is_read = 0 LIMIT 1";
-        Ok(user.is_some_and(|user| user.email == address && !user.rights.is_disabled)
+        Ok(user.is_some_and(|user| user.email == address && self.mail.purpose.allows(&user))
             && (self.mail.purpose != Purpose::Notification || db.exists(unread, args![id]).await?))
     }
 }
@@ -209,7 +217,12 @@ impl Job for SendToUser {
             return db.commit().await;
         }
         let UserMail { purpose, subject, text, file } = self.mail;
-        let attach = |file: TextFile| Attachment::new(&file.name, &file.media_type, file.text);
+        let attach = |TextFile { name, media_type, text }| {
+            let mut attachment = Attachment::new(&name, &media_type, text);
+            // `new` distrusts most types, but desk has written this file itself.
+            attachment.media_type = media_type;
+            attachment
+        };
         let attachments = Vec::from_iter(file.map(attach));
         let mail = Mail {
             id: purpose.mail_id(&self.id),

@@ -142,10 +142,15 @@ async fn delete(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
 }
 
 async fn send_now(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
-    let all = Stored::all(&mut cx.store.read().await?).await?;
-    let report = all.into_iter().find(|it| it.id == id).ok_or_else(|| not_found("report"))?;
+    let report = Stored::find(&mut cx.store.read().await?, &id).await?;
     let mail = mail::write(&cx, &report.definition, now()).await?;
     let mut db = cx.store.write().await?;
+    db.lock("saved reports").await?;
+    // Otherwise each click would add to the outbox while the mail server is down.
+    let last_run = Stored::find(&mut db, &id).await?.last_run;
+    for mail_id in last_run.iter().flat_map(|run| &run.mail_ids) {
+        db.run("DELETE FROM user_mail WHERE id = $1 AND status = 'queued'", args![mail_id]).await?;
+    }
     let run = queue(&cx, &mut db, &report.definition, &mail).await?;
     run.store(&mut db, &id).await?;
     cx.commit(db, "report.send", &id).await

@@ -9,7 +9,7 @@ use desk_platform::access::users::User;
 use desk_platform::error::{check_line, invalid};
 use desk_platform::http::read_query;
 use desk_platform::ids::UserId;
-use desk_platform::roles::Scope;
+use desk_records::outbox::Purpose;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
 use proto::centre::VOICE;
@@ -39,8 +39,7 @@ pub(super) struct ReportDefinition {
 }
 
 pub(super) fn may_read_reports(user: &User) -> bool {
-    let mut roles = user.rights.roles.iter();
-    !user.rights.is_disabled && roles.any(|role| role.scopes().contains(&Scope::Supervise))
+    Purpose::Report.allows(user)
 }
 
 impl ReportDefinition {

@@ -9,7 +9,7 @@ use serde_json::{Number, Value};
 
 use super::definition::ReportDefinition;
 use crate::reports::export::{find_figure, write_lines};
-use crate::reports::{Selection, build};
+use crate::reports::{Hours, Selection, build};
 
 #[derive(Clone, Copy)]
 enum Unit {
@@ -88,12 +88,15 @@ async fn write_filters(desk: &Desk, selection: &Selection) -> Result<String> {
         Some("text") => "All conversations",
         _ => "Calls",
     };
+    let is_in_business_hours =
+        selection.has_conversations() && matches!(selection.hours, Hours::Business);
     let filters = [
         ("Channel", selection.channel_name.clone().or_else(|| Some(kind.to_owned()))),
         ("Queue", selection.queue.clone()),
         ("Agent", agent.map(|user| user.name).or_else(|| selection.agent.clone())),
         ("Label", label.or_else(|| selection.label.clone())),
         ("Outcome", selection.disposition.clone()),
+        ("Counted hours", is_in_business_hours.then(|| "Business hours".to_owned())),
     ];
     Ok(filters
         .into_iter()

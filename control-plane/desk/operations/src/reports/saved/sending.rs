@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use desk_platform::access::users::User;
-use desk_platform::error::conflict;
+use desk_platform::error::{conflict, not_found};
 use desk_platform::ids::UserId;
 use desk_platform::maintenance::restored_at;
 use desk_platform::store::{Db, args, is_failure};
@@ -71,6 +71,10 @@ impl Stored {
             Ok(Self { id, definition: serde_json::from_str(&definition)?, next_at, last_run })
         };
         rows.into_iter().map(read).collect()
+    }
+
+    pub(super) async fn find(db: &mut Db, id: &str) -> Result<Self> {
+        Self::all(db).await?.into_iter().find(|it| it.id == id).ok_or_else(|| not_found("report"))
     }
 
     /// Returns false if another instance has been quicker, or somebody has changed the report.

@@ -76,7 +76,7 @@ export function useCustomers({ calls, lines, queues, queue, now }: Sources): Cus
   };
   const ofConversation = (conversation: Schemas["ConversationView"]): Customer => ({
     id: conversation.id,
-    group: lines.find(({ text }) => text?.channel === conversation.channel)?.group,
+    group: lines.find(({ text, group }) => group && text?.channel === conversation.channel)?.group,
     icon: iconOf(conversation.medium),
     medium: mediumName(conversation),
     name: customerName(conversation),
