@@ -175,6 +175,7 @@ async fn who_loses_access_loses_the_mesh_and_the_stream_of_changes() {
     for (name, rights, subjects, keeps_stream) in [
         ("skilled", json!({ "roles": both, "skills": { "a": 1 } }), "", true),
         ("demoted", json!({ "roles": ["agent"] }), "ID.supervisor", true),
+        ("promoted", json!({ "roles": ["supervisor"] }), "ID ID.supervisor", true),
         ("disabled", json!({ "roles": both, "is_disabled": true }), "ID ID.supervisor", false),
         ("robbed", Value::Null, "ID ID.supervisor", false),
     ] {

@@ -188,6 +188,19 @@ async fn a_warm_transfer_is_one_answered_call_and_no_wait(site: Site) {
             [false, is_warm]
         );
     }
+
+    let today = now() - HOUR;
+    let taken_at = rfc3339(today + 72 * SECOND);
+    let first = json!({ "answered_at": rfc3339(today + 12 * SECOND), "ended_by": "transfer" });
+    let second = json!({
+        "ticket": format!("CA{}-2", call_id(4)), "agent": "bert", "entered_at": taken_at,
+        "answered_at": taken_at, "wait_ms": 0,
+    });
+    for ticket in [first, second] {
+        site.receive(&call(4, &phone(4), today, &ticket)[2..4]).await;
+    }
+    let live = site.api.get("/v1/live/today").await;
+    assert_eq!([&live["hours"][0]["done"], &live["done"]["bert"]], [1, 1]);
 }
 
 async fn an_upgrade_keeps_the_repeated_calls_of_an_erased_caller(site: Site) {

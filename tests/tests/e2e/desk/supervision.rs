@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tests::console::{check_on_phone, finish_login, go, has_loaded, open_private, shows};
 use tests::desk::Api;
 
-use super::page::{await_status, choose_in_user_menu, click};
+use super::page::{await_status, choose_in_user_menu, click, enter_number};
 use super::parties::{CUSTOMER_HZ, hear};
 use crate::console::pages::{inspect, load_axe};
 
@@ -60,8 +60,19 @@ pub(super) async fn supervise(supervisor: &Page, agent: &Page) -> Result<()> {
     click(supervisor, "Stop monitoring").await?;
     agent.wait_for(&format!("!{BAR}.innerText.includes('has joined')")).await?;
     await_status(supervisor, "Available").await?;
+    dial_while_listening(supervisor).await?;
     choose_in_user_menu(supervisor, "Offline").await?;
     go(agent, "/").await
+}
+
+/// The supervisor's own call, which the mesh refuses, ends the monitoring.
+async fn dial_while_listening(supervisor: &Page) -> Result<()> {
+    listen(supervisor).await?;
+    await_status(supervisor, "Monitoring").await?;
+    click(supervisor, "Call a number").await?;
+    enter_number(supervisor, "999999").await?;
+    supervisor.wait_for(&format!("!{BAR}")).await?;
+    await_status(supervisor, "Available").await
 }
 
 /// Adds a supervisor who is no agent.
@@ -121,6 +132,8 @@ async fn take_over(lead: &Page, agent: &Page) -> Result<()> {
 
 async fn barge_and_stay(lead: &Page, agent: &Page) -> Result<()> {
     agent.click(".button.answer").await?;
+    listen(lead).await?;
+    lead.reload().await?;
     listen(lead).await?;
     click(lead, "Barge").await?;
     hear(agent, "speaker", CUSTOMER_HZ).await?;

@@ -381,6 +381,11 @@ impl Sums {
         self.counts.answered + self.counts.warm_transfers
     }
 
+    /// Unlike `done`, counts a call that was taken over once.
+    pub(super) fn calls_done(&self) -> i64 {
+        self.counts.answered + self.counts.outbound
+    }
+
     pub(super) fn done(&self) -> i64 {
         self.handled_calls() + self.counts.outbound + self.resolved()
     }

@@ -103,7 +103,7 @@ pub(crate) async fn read_quarters(
                 channel_name: name.to_owned(),
                 in_time: sums.in_target,
                 counted: sums.counted(),
-                done: if channel == VOICE { sums.done() } else { sums.resolved() },
+                done: if channel == VOICE { sums.calls_done() } else { sums.resolved() },
             });
         }
     }

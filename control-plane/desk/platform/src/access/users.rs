@@ -333,7 +333,12 @@ impl UserInput {
         if self.rights.is_disabled {
             db.run("DELETE FROM credential WHERE account_id = $1", args![id]).await?;
         }
-        let scopes = &stored.rights.usable_scopes() - &self.rights.usable_scopes();
+        let had = stored.rights.usable_scopes();
+        let mut scopes = &had - &self.rights.usable_scopes();
+        // The supervisor's token of an agent has the right to dial too.
+        if scopes.contains(&Scope::Phone) {
+            scopes.extend(had.get(&Scope::Supervise));
+        }
         if !scopes.is_empty() || is_confined {
             db.signal(ACCESS_SIGNAL, "");
         }

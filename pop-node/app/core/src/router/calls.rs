@@ -11,12 +11,19 @@ use super::agent::ItemState;
 use super::assignment::{OfferResult, REPLY_TIMEOUT};
 use super::tickets::{Ending, Entry, FormerLink, Holder};
 use super::{LinkId, Output, Router, millis};
-use crate::centre::{CallState, CallTicket, FromRouter, OfferFailure, Order, TicketKind};
+use crate::centre::{
+    CallState, CallTicket, FromRouter, MonitorMode, OfferFailure, Order, TicketKind,
+};
 
 /// Returns whether a `Put` from another link comes from a node that has lost the call.
 fn is_stale(entry: &Entry, link: LinkId, put: &CallTicket) -> bool {
     let is_held = entry.released_until.is_none() && !entry.is_suspended;
     is_held && (entry.is_at(link) || put.state == CallState::Suspended)
+}
+
+/// Returns whether the node that sent `put` knows the order. One of 0.4.0 reports no `capture`.
+const fn can_follow(put: &CallTicket, order: &Order) -> bool {
+    put.capture.is_some() || !matches!(order, Order::Monitor { mode: MonitorMode::TakeOver, .. })
 }
 
 impl Router {
@@ -45,7 +52,7 @@ impl Router {
                 put.state,
                 CallState::Active { .. } | CallState::Held { .. } | CallState::Recovering { .. }
             );
-            kept.take_if(|_| !is_with_agent);
+            kept.take_if(|order| !is_with_agent || !can_follow(&put, order));
             if let Some(order) = kept.clone() {
                 return self.send_order(link, &id, order);
             }
@@ -69,6 +76,7 @@ impl Router {
             entry.holder = Holder::Program(link);
         }
         let last_order = entry.last_order.take_if(|_| is_moving);
+        let last_order = last_order.filter(|(order, _)| can_follow(&put, order));
         self.apply_call(&mut entry, *put, is_moving);
         // The new node may have resumed the call from before the order.
         if let Some((order, _)) = last_order

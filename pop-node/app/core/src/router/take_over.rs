@@ -10,7 +10,7 @@ use super::protocol::{Error, Resume};
 use super::sockets::{Client, SocketId};
 use super::tickets::Entry;
 use super::{LinkId, Name, Router, Slot};
-use crate::centre::{MonitorMode, Order, PartyState};
+use crate::centre::{Monitor, MonitorMode, Order, PartyState};
 
 /// The sockets of the supervisors who may monitor calls.
 #[derive(Debug, Default)]
@@ -73,11 +73,16 @@ impl Router {
     pub(super) fn check_take_over(&self, client: &Client, entry: &Entry) -> Result<(), Error> {
         let mut monitors = entry.parties.monitors.iter();
         let mut items = self.roster.named(&client.name).into_iter().flat_map(|agent| &agent.items);
+        let is_rival =
+            |it: &Monitor| it.mode == MonitorMode::TakeOver && it.supervisor != *client.name;
         let conflict = if entry.capture.is_none() {
             "the call runs at an application node of 0.4.0, which cannot hand it over"
-        } else if !monitors.any(|it| it.supervisor == *client.name && it.state == PartyState::Active)
+        } else if !monitors
+            .any(|it| it.supervisor == *client.name && it.state == PartyState::Active)
         {
             "monitor the call first, and answer your phone"
+        } else if entry.parties.monitors.iter().any(is_rival) {
+            "another supervisor is taking the call over"
         } else if items.any(|item| item.ticket.call.is_some() && item.state.is_in_progress()) {
             "finish your call first"
         } else {

@@ -7,7 +7,7 @@ import { t } from "../../platform/language";
 import { TEXT_CHARS_MAX } from "../../platform/length";
 import { SavedStore, setEntry } from "../../platform/saved";
 import { callIdOf, isHandedOver } from "../../records/tickets/items";
-import { currentAgent, onAgentChange } from "../../records/tickets/phone";
+import { onItemsChange, ownItems } from "../../records/tickets/supervision";
 
 export interface Subject {
   contactId?: string | null;
@@ -103,8 +103,7 @@ export function saveDraft(key: string): Promise<void> {
 
 export const saveDrafts = () => Promise.allSettled(Object.keys(drafts.value).map(saveDraft));
 
-const isInProgress = (draft?: Draft) =>
-  currentAgent()?.state?.items.some(({ ticket }) => ticket === draft?.ticket);
+const isInProgress = (draft?: Draft) => ownItems()?.some(({ ticket }) => ticket === draft?.ticket);
 
 /** Marks a draft as being on the screen. The function that it returns ends that, and saves it. */
 export function openDraft(key: string) {
@@ -116,8 +115,8 @@ export function openDraft(key: string) {
 }
 
 let lastItems: Item[] = [];
-onAgentChange(() => {
-  const items = currentAgent()?.state?.items ?? [];
+onItemsChange(() => {
+  const items = ownItems() ?? [];
   for (const before of lastItems) {
     const after = items.find(({ ticket }) => ticket === before.ticket);
     if (isHandedOver(before, after)) saveDraft(callIdOf(before)).catch(() => {});

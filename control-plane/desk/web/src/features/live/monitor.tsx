@@ -19,7 +19,7 @@ export function Monitor({ agent, items, label = t("Listen"), onError }: MonitorP
   const item = items.find(({ call, state }) => call && (state === "active" || state === "held"));
   const isOwn = userOf(agent) === me.value?.user?.id;
   if (!item || item.kind === "consultation" || isDialling(item) || isOwn) return null;
-  if (item.ticket === monitored) return <span class="muted">{t("Monitoring")}</span>;
+  if (item.ticket === monitored) return <span class="small muted">{t("Monitoring")}</span>;
   const listen = () => {
     onError("");
     const subject = item.taken_over ? `${userOf(agent)}.supervisor` : agent;

@@ -1,10 +1,11 @@
 // The table of queues and channels.
 import { Card, type Columns, Empty, Icon, type IconName, Status, Table, url } from "ui";
 import type { QueueStatus } from "voxmesh";
-import { percent, span } from "../../platform/format";
+import { percent } from "../../platform/format";
 import { t } from "../../platform/language";
 import { chatsName, iconOf, mediumName } from "../../records/conversations/names";
 import { type Line, serviceLevel } from "./lines";
+import { waitText } from "./waiting";
 
 const CHANNELS: Record<string, { title: string; icon: IconName }> = {
   voice: { title: t("Calls"), icon: "phone" },
@@ -44,7 +45,7 @@ export function Queues({ lines, queues }: { lines: Line[]; queues: Map<string, Q
     [t("Channel")]: channelOf,
     [t("Status")]: health,
     [`#${t("Waiting")}`]: (line) => count(line, line.waiting, "unassigned"),
-    [`#${t("Longest wait")}`]: (line) => (line.waiting ? span(line.longestMs) : undefined),
+    [`#${t("Longest wait")}`]: (line) => (line.waiting ? waitText(line.longestMs) : undefined),
     [`#${t("Overdue")}`]: (line) => line.overdue,
     [`#${t("In progress")}`]: (line) => line.inProgress,
     [`#${t("Free agents")}`]: (line) => line.free,

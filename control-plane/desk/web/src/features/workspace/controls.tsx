@@ -1,15 +1,18 @@
 // The buttons of a call.
 import { useEffect, useState } from "preact/hooks";
-import { Button, Dialog, dialog } from "ui";
+import { Button, Dialog, dialog, useNow } from "ui";
 import type { Agent, CallControls, Item } from "voxmesh";
-import { me } from "../../platform/api";
+import { can, me } from "../../platform/api";
 import { t } from "../../platform/language";
-import { consultationOf, isDialling } from "../../records/tickets/items";
+import { consultationOf, isDialling, startOf } from "../../records/tickets/items";
 import { command, liveCallOf } from "../../records/tickets/phone";
 import { useCallAgent } from "../../records/tickets/supervision";
 import { DevicesDialog } from "./devices";
 import { TransferDialog } from "./dial";
 import { watchTransfer } from "./notices";
+
+/** When the agent leaves a barged call, End call appears where Stop monitoring was. */
+const TAKE_OVER_GUARD_MS = 2000;
 
 /** Sends the keys that are typed or pressed, and returns the last ones. */
 export function useKeys(call?: CallControls) {
@@ -120,6 +123,8 @@ export function Controls({
   const isConsulting = item && consultationOf(item);
   const isInControl = !item || (controlsCall(item) && !isConsulting);
   const handOver = isConsulting ? t("Complete transfer") : isBarged(item) && t("Leave call");
+  useNow();
+  const isJustTakenOver = item?.taken_over && agent.now() < startOf(item) + TAKE_OVER_GUARD_MS;
   const choose = (how: "transfer" | "consult") => () =>
     item && dialog.set(<TransferDialog agent={agent} item={item} how={how} />);
   return (
@@ -139,9 +144,12 @@ export function Controls({
       </Button>
       {item && isInControl && me.value?.user && (
         <>
-          <Button kind="large" icon="user" onClick={choose("consult")}>
-            {t("Consult")}
-          </Button>
+          {/* The inbox has the controls of a consultation. */}
+          {can("conversations") && (
+            <Button kind="large" icon="user" onClick={choose("consult")}>
+              {t("Consult")}
+            </Button>
+          )}
           <Button kind="large" icon="forward" onClick={choose("transfer")}>
             {t("Transfer")}
           </Button>
@@ -150,6 +158,7 @@ export function Controls({
       <Button
         kind={`large push ${handOver ? "primary" : "destructive"}`}
         icon={handOver ? "forward" : "end"}
+        disabled={Boolean(isJustTakenOver)}
         onClick={() => endCall(agent, item, call)}
       >
         {handOver || t("End call")}

@@ -1,5 +1,6 @@
 // The supervisor's bar while a call is monitored, and what its agent is told.
-import { Button, Icon, Segmented, type State, Status, url, useNow } from "ui";
+import { useEffect, useRef } from "preact/hooks";
+import { Button, closeDialog, dialog, Icon, Segmented, type State, Status, url, useNow } from "ui";
 import type { Agent, Item, MonitorMode } from "voxmesh";
 import { can, useUserNames } from "../../platform/api";
 import { openConfirmation } from "../../platform/form";
@@ -30,12 +31,22 @@ export function MonitoringBar({ socket, monitoring }: { socket: Agent; monitorin
     : { tone: "busy", word: t("Connecting") };
   const isMuted = isJoined && call.isMuted && mode !== "listen";
   const isSilenced = mode !== "barge" && (item.capture?.paused ?? item.recording_paused);
-  const takeOver = () =>
+  const confirmation = useRef<unknown>(undefined);
+  const takeOver = () => {
     openConfirmation(
       t("Take over"),
       t("{0} leaves the call, and you go on with the caller.", agent),
       () => socket.takeOverCall(item.ticket),
     );
+    confirmation.current = dialog.value;
+  };
+  // The call may end, or pass to the supervisor, while the question is open.
+  useEffect(
+    () => () => {
+      if (dialog.value && dialog.value === confirmation.current) closeDialog();
+    },
+    [item.ticket],
+  );
   useNow();
   return (
     <section class={`softphone monitoring ${audience.tone}`} aria-label={t("Monitoring")}>
@@ -70,9 +81,12 @@ export function MonitoringBar({ socket, monitoring }: { socket: Agent; monitorin
           onChange={(next) => isJoined && command(changeMode(socket, monitoring, next))}
         />
         <MuteButton call={call} />
-        <Button kind="large" icon="user" disabled={!isJoined} onClick={takeOver}>
-          {t("Take over")}
-        </Button>
+        {/* Nodes of 0.4.0 report no `capture`, and cannot hand a call over. */}
+        {item.capture && (
+          <Button kind="large" icon="user" disabled={!isJoined} onClick={takeOver}>
+            {t("Take over")}
+          </Button>
+        )}
         <Button kind="large push destructive" icon="end" onClick={stopMonitoring}>
           {t("Stop monitoring")}
         </Button>

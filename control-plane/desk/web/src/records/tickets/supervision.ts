@@ -2,11 +2,11 @@
 // After a take-over, its socket controls the call as an agent's does.
 import { Store, useStore } from "ui";
 import { Agent, type Item, type Message, type MonitorMode, Phone } from "voxmesh";
-import { can, me, request } from "../../platform/api";
+import { can, me, request, userOf } from "../../platform/api";
 import { t } from "../../platform/language";
 import { waitUntil } from "../../platform/wait";
 import { chosenDevices, createOutput, listDevices } from "./audio";
-import { currentAgent, liveCallOf, onAgentChange, useAgent } from "./phone";
+import { command, currentAgent, liveCallOf, onAgentChange, useAgent } from "./phone";
 
 const CONNECT_TIMEOUT_MS = 10_000;
 /** The router sends no state to a supervisor who has no call. */
@@ -25,10 +25,14 @@ export interface Monitoring {
 const speaker = createOutput("monitor", "speaker");
 const supervisor = new Store<Agent | undefined>(undefined);
 const monitoring = new Store<Monitoring | undefined>(undefined);
-/** While it is set, the phone stays open without a call. */
+/** While either is set, the phone stays open without a call. */
 let isOpening = false;
+let isResuming = false;
+let connecting: Promise<Agent> | undefined;
 /** The agent's status is to return once the phone has closed. */
 let mustResume = false;
+/** The last call that the user has placed or answered as an agent. */
+let ownCallId: string | undefined;
 
 export const useSupervisor = () => useStore(supervisor);
 export const useMonitoring = () => useStore(monitoring);
@@ -45,11 +49,35 @@ export function useCallAgent() {
   return callAgent();
 }
 
+/** Returns the agent's items and those taken over, or nothing until the router has sent any state. */
+export function ownItems(): Item[] | undefined {
+  const states = [currentAgent(), supervisor.value].flatMap((socket) => socket?.state ?? []);
+  return states.length > 0 ? states.flatMap((state) => state.items) : undefined;
+}
+
+export function onItemsChange(listener: () => void) {
+  onAgentChange(listener);
+  supervisor.listeners.add(listener);
+}
+
 function resumeAgent() {
   const own = currentAgent();
-  if (!mustResume || !own?.state) return;
+  if (!mustResume || !own?.state || supervisor.value) return;
+  // A direct call restores the status that it has found.
+  if (liveCallOf(own) || own.state.reason === "direct_call") return;
   mustResume = false;
   if (own.state.reason === MONITORING) own.setStatus("available").catch(() => {});
+}
+
+/** Both phones use one microphone, so the monitored call would hear the user's own. */
+function yieldToOwnCall() {
+  const call = liveCallOf(currentAgent());
+  if (!call || call.state === "ringing" || call.id === ownCallId) return;
+  ownCallId = call.id;
+  if (monitoring.value) stopMonitoring();
+  const socket = supervisor.value;
+  const item = socket?.state?.items.find(({ state }) => state === "active");
+  if (socket && item) command(socket.hold(item.ticket, true));
 }
 
 function close() {
@@ -73,9 +101,11 @@ export function stopMonitoring() {
 function settle() {
   const socket = supervisor.value;
   const ticket = monitoring.value?.item.ticket;
-  if (!socket || isOpening) return;
+  if (!socket || isOpening || isResuming) return;
   if (ticket && !socket.callOf(ticket)) monitoring.set(undefined);
-  if (!hasItems(socket) && !liveCallOf(socket)) close();
+  const isOwn = can("supervise") && userOf(socket.login.claims.sub) === me.value?.user?.id;
+  // The next user of this page must not monitor in the name of the last one.
+  if (!liveCallOf(socket) && !(isOwn && hasItems(socket))) close();
 }
 
 const watchAgent = (socket: Agent) =>
@@ -118,11 +148,28 @@ async function connect(): Promise<Agent> {
   return socket;
 }
 
+async function openPhone(): Promise<Agent> {
+  if (supervisor.value) return supervisor.value;
+  connecting ??= connect().finally(() => (connecting = undefined));
+  return connecting;
+}
+
+async function resumePhone() {
+  isResuming = true;
+  try {
+    const socket = await openPhone();
+    await waitUntil(() => socket.state || monitoring.value, RESUME_TIMEOUT_MS);
+  } finally {
+    isResuming = false;
+    settle();
+  }
+}
+
 async function withPhone(use: (socket: Agent) => Promise<unknown>) {
   if (isOpening) return;
   isOpening = true;
   try {
-    await use(supervisor.value ?? (await connect()));
+    await use(await openPhone());
   } finally {
     isOpening = false;
     settle();
@@ -144,6 +191,9 @@ export async function startMonitoring(agent: string, item: Item) {
     if (isStopped()) return;
     if (phone?.otherTab) throw new Error(t("You are monitoring a call in another tab."));
     if (phone?.state !== "ready") throw phone?.error ?? new Error(t("The phone did not connect."));
+    // A reloaded page may be recovering a call that it had taken over.
+    if (socket.state?.items.some(({ state }) => state !== "wrap_up"))
+      throw new Error(t("Finish your own call first."));
     listDevices();
     // The phone takes one call, and the mesh may still have the one from before a reload.
     phone.call?.hangUp();
@@ -169,12 +219,14 @@ export function runSupervision() {
   chosenDevices.listeners.add(() =>
     supervisor.value?.phone?.setMicrophone(chosenDevices.value.microphone.id).catch(() => {}),
   );
+  onAgentChange(yieldToOwnCall);
   onAgentChange(resumeAgent);
   me.listeners.add(() => {
     if (supervisor.value) {
       if (!can("supervise")) stopMonitoring();
-    } else if (can("supervise") && sessionStorage.getItem(OPEN_KEY)) {
-      withPhone((socket) => waitUntil(() => socket.state, RESUME_TIMEOUT_MS)).catch(() => {});
+      settle();
+    } else if (can("supervise") && sessionStorage.getItem(OPEN_KEY) && !isResuming) {
+      resumePhone().catch(() => {});
     }
   });
 }

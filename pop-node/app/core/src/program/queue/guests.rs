@@ -7,6 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::agent::AgentCallStage;
+use super::ticket::DROP_MS;
 use crate::centre::{CallState, OfferFailure, PartyState};
 use crate::document::Target;
 use crate::program::{Effect, Program};
@@ -174,9 +175,12 @@ impl Program {
 
     fn lose_agent_guest(&mut self, stage: GuestStage) {
         let Some(saved) = self.saved_ticket() else { return };
+        // A supervisor who stops barging just as the agent leaves has not meant to end the call.
+        let is_dropped = saved.current.parties.taken_over.is_some()
+            && self.unix_ms() < saved.queued_at + DROP_MS;
         if saved.ring_until.is_some() {
             self.handle_failure(stage.offer_failure());
-        } else if stage == GuestStage::HungUp
+        } else if (stage == GuestStage::HungUp && !is_dropped)
             || saved.is_forwarded
             || saved.current.parties.is_dialling()
         {

@@ -66,7 +66,12 @@ impl Program {
         let guest = self.take_guest(&Role::Supervisor(supervisor.clone()));
         let Some(mut guest) = guest.filter(|guest| guest.is_answered) else {
             // The supervisor has left meanwhile. A router repeats the order until the ticket has ended.
-            return self.transfer(TransferTarget::Queue(current.ticket.queue));
+            self.transfer(TransferTarget::Queue(current.ticket.queue));
+            // The caller has not asked for this, so a queue that is closed or full must not refuse them.
+            if let Some(saved) = self.change_ticket() {
+                saved.current.is_admitted = true;
+            }
+            return;
         };
         self.report_monitor(&supervisor, MonitorMode::TakeOver);
         self.end_ticket(&Exit::Transfer(TransferTarget::Agent(supervisor.clone())));

@@ -87,8 +87,42 @@ fn a_node_that_resumes_the_call_from_before_the_take_over_gets_the_order_again()
     scene.hand_over();
     scene.orders.clear();
     scene.send(LinkId(9), ToRouter::Put { ticket: Box::new(before) });
-    assert!(matches!(scene.orders_of("c")[..], [Order::Monitor { mode: MonitorMode::TakeOver, .. }]));
+    assert!(matches!(
+        scene.orders_of("c")[..],
+        [Order::Monitor { mode: MonitorMode::TakeOver, .. }]
+    ));
     assert_eq!(scene.items("ann"), ["c wrap_up"]);
+}
+
+#[test]
+fn a_node_of_0_4_0_that_resumes_the_call_from_before_the_take_over_leaves_it_to_the_agent() {
+    for has_ticket_ended in [false, true] {
+        let mut scene = Scene::with_supervisor();
+        let before = scene.calls["c"].clone();
+        if has_ticket_ended {
+            scene.hand_over();
+        } else {
+            scene.listen(PartyState::Active);
+            scene.ok("boss", take_over());
+        }
+        scene.orders.clear();
+        scene.send(LinkId(9), ToRouter::Put { ticket: Box::new(before) });
+        assert!(scene.orders_of("c").is_empty());
+        assert_eq!(scene.items("ann"), ["c active"]);
+    }
+}
+
+#[test]
+fn only_the_first_of_two_supervisors_takes_the_call_over() {
+    let mut scene = Scene::with_supervisor();
+    scene.log_in("chief", "supervisor");
+    scene.listen(PartyState::Active);
+    scene.change_call("c", |call| {
+        let second = Monitor { supervisor: "chief".into(), ..call.parties.monitors[0].clone() };
+        call.parties.monitors.push(second);
+    });
+    scene.ok("boss", take_over());
+    scene.refused("chief", take_over(), "conflict");
 }
 
 #[test]

@@ -63,7 +63,10 @@ fn the_router_learns_whether_a_call_is_recorded_and_when_it_was_answered() {
     assert_eq!(answered.capture, Some(Capture::default()));
     call.send_input(Input::Recorded(true));
     call.send_input(Input::RecordingsPaused(true));
-    assert_eq!(call.ticket().capture, Some(Capture { recorded: true, streamed: false, paused: true }));
+    assert_eq!(
+        call.ticket().capture,
+        Some(Capture { recorded: true, streamed: false, paused: true })
+    );
 
     call.order(Order::Hold { on: true });
     assert!(call.ticket().since > answered.since);
@@ -128,7 +131,17 @@ fn a_take_over_by_a_supervisor_who_has_left_returns_the_caller_to_the_queue() {
     let mut call = Call::talking(PLAIN);
     call.monitor(MonitorMode::TakeOver);
     assert_eq!(call.ended("transfer_to"), json!([{"queue": "support"}]));
-    assert_eq!(call.ticket().state, CallState::Waiting);
+    assert_eq!((call.ticket().state, call.ticket().is_admitted), (CallState::Waiting, true));
+}
+
+#[test]
+fn a_caller_whom_the_agent_and_a_barging_supervisor_leave_at_once_returns_to_the_queue() {
+    let mut call = Call::talking(PLAIN);
+    call.monitor(MonitorMode::Barge);
+    call.order(Order::End);
+    call.program.handle_guest(1, GuestStage::HungUp);
+    call.pass(21);
+    assert_eq!((call.ticket().state, call.count_requests("/after")), (CallState::Waiting, 0));
 }
 
 fn call_out() -> Call {
