@@ -13,6 +13,9 @@ pub struct AgentState {
     pub agent: String,
     pub status: MaybeKnown<Status>,
     pub reason: Option<String>,
+    /// The supervisor who has set this status. Absent if none has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set_by: Option<String>,
     pub since: u64,
     pub idle_since: u64,
     pub interval_since: Option<u64>,

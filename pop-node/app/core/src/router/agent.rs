@@ -111,6 +111,8 @@ pub(super) struct Agent {
     pub(super) sockets: BTreeMap<SocketId, u64>,
     pub(super) status: Status,
     pub(super) reason: Option<String>,
+    /// The supervisor who has set this status.
+    pub(super) set_by: Option<Name>,
     pub(super) since: u64,
     pub(super) idle_since: u64,
     /// The last change of status or end of an item, which an older `resume` must not undo.
@@ -245,7 +247,13 @@ impl Agent {
             && !self.items.iter().any(blocks)
     }
 
-    pub(super) fn set_status(&mut self, status: Status, reason: Option<String>, unix_ms: u64) {
+    pub(super) fn set_status(
+        &mut self,
+        status: Status,
+        reason: Option<String>,
+        set_by: Option<Name>,
+        unix_ms: u64,
+    ) {
         let reason = reason.filter(|_| status == Status::Away);
         if status == self.status && reason == self.reason {
             return;
@@ -258,6 +266,7 @@ impl Agent {
         }
         self.status = status;
         self.reason = reason;
+        self.set_by = set_by;
         self.since = unix_ms;
         self.updated_at = Some(unix_ms);
     }
@@ -312,6 +321,7 @@ impl Agent {
             agent: self.name.to_string(),
             status: self.status.into(),
             reason: self.reason.clone(),
+            set_by: self.set_by.as_deref().map(str::to_owned),
             since: self.since,
             idle_since: self.idle_since,
             interval_since: self.activity.as_ref().map(|_| self.interval_since),

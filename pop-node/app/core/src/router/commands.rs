@@ -38,7 +38,8 @@ impl Router {
         let agent = self.change_agent(slot).filter(|agent| {
             agent.claims.is_some() && (agent.is_connected() || agent.offline_at.is_some())
         });
-        agent.ok_or(NO_AGENT)?.set_status(status, reason, unix_ms);
+        let set_by = (client.role == Role::Supervisor).then(|| client.name.clone());
+        agent.ok_or(NO_AGENT)?.set_status(status, reason, set_by, unix_ms);
         Ok(())
     }
 

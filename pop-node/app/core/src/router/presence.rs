@@ -104,7 +104,7 @@ impl Router {
         };
         agent.paused_until = Some(clock.now + pause);
         if let Some(reason) = away_reason.filter(|_| agent.status == Status::Available) {
-            agent.set_status(Status::Away, Some(reason.to_owned()), clock.unix_ms);
+            agent.set_status(Status::Away, Some(reason.to_owned()), None, clock.unix_ms);
         }
     }
 
@@ -173,6 +173,7 @@ impl Router {
         let is_offline = agent.offline_at.take_if(|at| *at <= clock.now).is_some();
         if is_offline {
             agent.status = Status::Offline;
+            agent.set_by = None;
             agent.reason = Some("disconnected".into());
             agent.since = clock.unix_ms;
         }

@@ -44,6 +44,9 @@ impl Router {
         // An item may have ended here after the agent chose a status at another router.
         let is_later_status = resume.since.is_some() && agent.since < since;
         if is_current || was_disconnected || is_later_status {
+            if agent.since != since {
+                agent.set_by = None;
+            }
             agent.status = resume.status;
             agent.reason = resume.reason.filter(|_| resume.status == Status::Away);
             agent.since = since;

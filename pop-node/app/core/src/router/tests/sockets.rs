@@ -142,6 +142,21 @@ fn resume_restores_a_status_but_does_not_undo_a_later_one() {
 }
 
 #[test]
+fn an_agent_learns_which_supervisor_has_set_her_status() {
+    let mut scene = Scene::plain();
+    scene.agent("ann", json!({}));
+    scene.log_in("boss", "supervisor");
+    let available = json!({"type": "status", "agent": "ann", "status": "available"});
+    scene.ok("boss", available.clone());
+    assert_eq!(scene.view("ann").get("set_by"), None, "nothing has changed");
+    scene.ok("ann", json!({"type": "status", "status": "away", "reason": "lunch"}));
+    scene.ok("boss", available);
+    assert_eq!(scene.view("ann")["set_by"], "boss");
+    scene.ok("ann", json!({"type": "status", "status": "away"}));
+    assert_eq!(scene.view("ann").get("set_by"), None);
+}
+
+#[test]
 fn a_page_that_wakes_much_later_does_not_make_its_agent_available() {
     let mut scene = Scene::plain();
     scene.agent("ann", json!({}));
