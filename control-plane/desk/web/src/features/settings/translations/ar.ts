@@ -18,6 +18,8 @@ export const catalogue: typeof es = {
   "A case is overdue": "تتأخر تذكرة",
   "A case is resolved": "تُحل تذكرة",
   "A change applies to new calls at once.": "يسري التغيير فورًا على المكالمات الجديدة.",
+  "A chat or an unassigned conversation is overdue by (minutes)":
+    "دردشة أو محادثة غير مسندة متأخرة بمقدار (دقائق)",
   "A choice and its key": "خيار ومفتاحه",
   "A code, such as an order number": "رمز، مثل رقم طلب",
   "A conversation begins": "تبدأ محادثة",
@@ -25,6 +27,7 @@ export const catalogue: typeof es = {
   "A conversation is resolved": "تُحل محادثة",
   "A conversation stays with an owner who is offline": "تبقى المحادثة لدى مسؤول غير متصل",
   "A customer asks for it": "يطلبه عميل",
+  "A customer of {0} in {1} has waited for {2}.": "ينتظر أحد عملاء {0} في {1} منذ {2}.",
   "A customer writes": "يكتب عميل",
   "A free agent gets it at once": "يتسلمها وكيل متاح فورًا",
   "A group without skills has every agent. A later group joins in after its delay.":
@@ -88,7 +91,6 @@ export const catalogue: typeof es = {
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "ينتمي الوكيل إلى أول فريق يملك مهارته، بحسب ترتيب الأسماء.",
   "An agent has reported the caller": "أبلغ وكيل عن المتصل",
-  "An unassigned conversation is overdue by (minutes)": "محادثة غير مسندة متأخرة بمقدار (دقائق)",
   Announcement: "إعلان",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "رُدّ على البريد من صندوق الوارد نفسه. تلزمك بيانات IMAP وSMTP الخاصة به.",

@@ -18,6 +18,8 @@ export const catalogue: typeof es = {
   "A case is overdue": "Ein Fall ist überfällig",
   "A case is resolved": "Ein Fall wird gelöst",
   "A change applies to new calls at once.": "Eine Änderung gilt sofort für neue Anrufe.",
+  "A chat or an unassigned conversation is overdue by (minutes)":
+    "Ein Chat oder eine nicht zugewiesene Konversation ist überfällig seit (Minuten)",
   "A choice and its key": "Eine Option und ihre Taste",
   "A code, such as an order number": "Ein Code, etwa eine Bestellnummer",
   "A conversation begins": "Eine Konversation beginnt",
@@ -26,6 +28,7 @@ export const catalogue: typeof es = {
   "A conversation stays with an owner who is offline":
     "Eine Konversation bleibt beim Bearbeiter, auch wenn er offline ist",
   "A customer asks for it": "Ein Kunde fragt danach",
+  "A customer of {0} in {1} has waited for {2}.": "Ein Kunde von {0} in {1} wartet seit {2}.",
   "A customer writes": "Ein Kunde schreibt",
   "A free agent gets it at once": "Ein freier Agent erhält sie sofort",
   "A group without skills has every agent. A later group joins in after its delay.":
@@ -92,8 +95,6 @@ export const catalogue: typeof es = {
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "Ein Agent gehört zum alphabetisch ersten Team, dessen Skill er hat.",
   "An agent has reported the caller": "Ein Agent hat den Anrufer gemeldet",
-  "An unassigned conversation is overdue by (minutes)":
-    "Eine nicht zugewiesene Konversation ist überfällig seit (Minuten)",
   Announcement: "Hinweisansage",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "Beantworten Sie E-Mails im selben Posteingang. Sie benötigen die IMAP- und SMTP-Daten.",

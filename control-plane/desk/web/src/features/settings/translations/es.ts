@@ -17,6 +17,8 @@ export const catalogue = {
   "A case is resolved": "Se resuelve un caso",
   "A change applies to new calls at once.":
     "Un cambio se aplica de inmediato a las llamadas nuevas.",
+  "A chat or an unassigned conversation is overdue by (minutes)":
+    "Un chat o una conversación sin asignar venció hace (minutos)",
   "A choice and its key": "Una opción y su tecla",
   "A code, such as an order number": "Un código, como un número de pedido",
   "A conversation begins": "Empieza una conversación",
@@ -25,6 +27,7 @@ export const catalogue = {
   "A conversation stays with an owner who is offline":
     "La conversación sigue con su responsable aunque esté desconectado",
   "A customer asks for it": "Un cliente lo pide",
+  "A customer of {0} in {1} has waited for {2}.": "Un cliente de {0} en {1} lleva {2} esperando.",
   "A customer writes": "Un cliente escribe",
   "A free agent gets it at once": "Un agente libre lo recibe al instante",
   "A group without skills has every agent. A later group joins in after its delay.":
@@ -90,8 +93,6 @@ export const catalogue = {
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "Un agente pertenece al primer equipo, por nombre, cuya habilidad tiene.",
   "An agent has reported the caller": "Un agente ha denunciado a quien llama",
-  "An unassigned conversation is overdue by (minutes)":
-    "Una conversación sin asignar venció hace (minutos)",
   Announcement: "Aviso",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "Responda al correo en la misma bandeja. Necesita sus datos de IMAP y SMTP.",

@@ -19,6 +19,8 @@ export const catalogue: typeof es = {
   "A case is resolved": "Un dossier est résolu",
   "A change applies to new calls at once.":
     "Une modification s’applique aussitôt aux nouveaux appels.",
+  "A chat or an unassigned conversation is overdue by (minutes)":
+    "Un chat ou une conversation non attribuée est en retard de (minutes)",
   "A choice and its key": "Un choix et sa touche",
   "A code, such as an order number": "Un code, par exemple un numéro de commande",
   "A conversation begins": "Une conversation commence",
@@ -27,6 +29,7 @@ export const catalogue: typeof es = {
   "A conversation stays with an owner who is offline":
     "Une conversation reste chez un responsable hors ligne",
   "A customer asks for it": "Un client le demande",
+  "A customer of {0} in {1} has waited for {2}.": "Un client de {0} dans {1} attend depuis {2}.",
   "A customer writes": "Un client écrit",
   "A free agent gets it at once": "Un agent libre la reçoit aussitôt",
   "A group without skills has every agent. A later group joins in after its delay.":
@@ -91,8 +94,6 @@ export const catalogue: typeof es = {
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "Un agent appartient à la première équipe, par ordre alphabétique, dont il a la compétence.",
   "An agent has reported the caller": "Un agent a signalé l’appelant",
-  "An unassigned conversation is overdue by (minutes)":
-    "Une conversation non attribuée est en retard de (minutes)",
   Announcement: "Annonce",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "Répondez aux e-mails dans la même boîte de réception. Il vous faut les paramètres IMAP et SMTP.",

@@ -18,6 +18,8 @@ export const catalogue: typeof es = {
   "A case is overdue": "Kasus lewat tenggat",
   "A case is resolved": "Kasus diselesaikan",
   "A change applies to new calls at once.": "Perubahan langsung berlaku untuk panggilan baru.",
+  "A chat or an unassigned conversation is overdue by (minutes)":
+    "Obrolan atau percakapan yang belum ditugaskan lewat tenggat (menit)",
   "A choice and its key": "Pilihan dan tombolnya",
   "A code, such as an order number": "Kode, misalnya nomor pesanan",
   "A conversation begins": "Percakapan dimulai",
@@ -25,6 +27,7 @@ export const catalogue: typeof es = {
   "A conversation is resolved": "Percakapan diselesaikan",
   "A conversation stays with an owner who is offline": "Percakapan tetap pada pemilik yang offline",
   "A customer asks for it": "Pelanggan memintanya",
+  "A customer of {0} in {1} has waited for {2}.": "Pelanggan {0} di {1} telah menunggu selama {2}.",
   "A customer writes": "Pelanggan mengirim pesan",
   "A free agent gets it at once": "Agen yang tersedia langsung mendapatkannya",
   "A group without skills has every agent. A later group joins in after its delay.":
@@ -88,8 +91,6 @@ export const catalogue: typeof es = {
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "Agen masuk ke tim pertama, menurut urutan nama, yang keahliannya ia miliki.",
   "An agent has reported the caller": "Penelepon pernah dilaporkan agen",
-  "An unassigned conversation is overdue by (minutes)":
-    "Percakapan yang belum ditugaskan lewat tenggat (menit)",
   Announcement: "Pengumuman",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "Balas email di kotak masuk yang sama. Anda memerlukan detail IMAP dan SMTP-nya.",

@@ -18,6 +18,8 @@ export const catalogue: typeof es = {
   "A case is overdue": "ケースが期限を過ぎた",
   "A case is resolved": "ケースが解決された",
   "A change applies to new calls at once.": "変更は新しい通話にすぐ適用されます。",
+  "A chat or an unassigned conversation is overdue by (minutes)":
+    "チャットまたは未割り当ての会話の期限超過（分）",
   "A choice and its key": "選択肢とそのキー",
   "A code, such as an order number": "注文番号などのコード",
   "A conversation begins": "会話が始まった",
@@ -25,6 +27,8 @@ export const catalogue: typeof es = {
   "A conversation is resolved": "会話が解決された",
   "A conversation stays with an owner who is offline": "担当者がオフラインでも会話の担当を維持",
   "A customer asks for it": "顧客が希望した",
+  "A customer of {0} in {1} has waited for {2}.":
+    "{1} で {0} が担当するお客様が {2} 待っています。",
   "A customer writes": "顧客からメッセージが届いた",
   "A free agent gets it at once": "空きエージェントにすぐ割り当てる",
   "A group without skills has every agent. A later group joins in after its delay.":
@@ -88,7 +92,6 @@ export const catalogue: typeof es = {
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "エージェントは、スキルが一致するチームのうち、名前順で最初のチームに所属します。",
   "An agent has reported the caller": "エージェントが発信者を報告した",
-  "An unassigned conversation is overdue by (minutes)": "未割り当ての会話の期限超過（分）",
   Announcement: "アナウンス",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "メールにも同じ受信トレイで対応できます。IMAPとSMTPの情報が必要です。",

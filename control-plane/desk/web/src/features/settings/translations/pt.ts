@@ -18,6 +18,8 @@ export const catalogue: typeof es = {
   "A case is overdue": "Um caso está em atraso",
   "A case is resolved": "Um caso é resolvido",
   "A change applies to new calls at once.": "A alteração vale imediatamente para novas chamadas.",
+  "A chat or an unassigned conversation is overdue by (minutes)":
+    "Um chat ou uma conversa não atribuída está em atraso há (minutos)",
   "A choice and its key": "Uma opção e sua tecla",
   "A code, such as an order number": "Um código, como o número de um pedido",
   "A conversation begins": "Uma conversa começa",
@@ -26,6 +28,7 @@ export const catalogue: typeof es = {
   "A conversation stays with an owner who is offline":
     "A conversa permanece com o responsável que está offline",
   "A customer asks for it": "Um cliente pede",
+  "A customer of {0} in {1} has waited for {2}.": "Um cliente de {0} em {1} espera há {2}.",
   "A customer writes": "Um cliente escreve",
   "A free agent gets it at once": "Um agente livre a recebe imediatamente",
   "A group without skills has every agent. A later group joins in after its delay.":
@@ -92,8 +95,6 @@ export const catalogue: typeof es = {
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "O agente pertence à primeira equipe, por ordem de nome, cuja habilidade ele tenha.",
   "An agent has reported the caller": "Um agente denunciou o chamador",
-  "An unassigned conversation is overdue by (minutes)":
-    "Uma conversa não atribuída está em atraso há (minutos)",
   Announcement: "Aviso",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "Responda a e-mails na mesma caixa de entrada. Você precisa dos dados de IMAP e SMTP.",

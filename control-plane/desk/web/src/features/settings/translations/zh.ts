@@ -17,6 +17,8 @@ export const catalogue: typeof es = {
   "A case is overdue": "工单逾期时",
   "A case is resolved": "工单解决时",
   "A change applies to new calls at once.": "更改会立即对新来电生效。",
+  "A chat or an unassigned conversation is overdue by (minutes)":
+    "聊天或未分配的会话已逾期（分钟）",
   "A choice and its key": "选项及其按键",
   "A code, such as an order number": "编号，例如订单号",
   "A conversation begins": "会话开始",
@@ -24,6 +26,7 @@ export const catalogue: typeof es = {
   "A conversation is resolved": "会话已解决",
   "A conversation stays with an owner who is offline": "负责人离线时会话仍归其所有",
   "A customer asks for it": "客户提出请求",
+  "A customer of {0} in {1} has waited for {2}.": "{0} 在 {1} 的一位客户已等待 {2}。",
   "A customer writes": "客户发来消息",
   "A free agent gets it at once": "立即分配给空闲坐席",
   "A group without skills has every agent. A later group joins in after its delay.":
@@ -85,7 +88,6 @@ export const catalogue: typeof es = {
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "按名称排序，坐席属于第一个其具备相应技能的团队。",
   "An agent has reported the caller": "坐席已举报该来电者",
-  "An unassigned conversation is overdue by (minutes)": "未分配的会话已逾期（分钟）",
   Announcement: "播报",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "在同一收件箱中回复邮件。需要邮箱的 IMAP 和 SMTP 信息。",

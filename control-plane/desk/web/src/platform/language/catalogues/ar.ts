@@ -115,6 +115,8 @@ export const catalogue: Catalogue = {
   Answered: "تم الرد",
   "Answered after a transfer": "المُجابة بعد تحويل",
   "Answering machine": "مجيب آلي",
+  "Answering waiting callers and calling numbers need the agent role.":
+    "يتطلب الرد على المتصلين المنتظرين والاتصال بالأرقام دور الوكيل.",
   "Any channel": "أي قناة",
   "Any deadline": "أي موعد نهائي",
   "Any duration": "أي مدة",
@@ -678,6 +680,8 @@ export const catalogue: Catalogue = {
   "No agent fits": "لا يوجد وكيل مناسب",
   "No agent has had this part of the call, so it has no outcome.":
     "لم يتولَّ أي وكيل هذا الجزء من المكالمة، لذا ليس له رمز إنهاء.",
+  "No agent is free for a call. Wait for one, or set one who is away to Available.":
+    "لا يوجد وكيل متفرغ لمكالمة. انتظر أحدهم، أو غيّر حالة وكيل غائب إلى «متاح».",
   "No agent is logged in": "لا يوجد وكيل مسجَّل الدخول",
   "No answer": "لا رد",
   "No application node is running.": "لا تعمل أي عقدة تطبيق.",
@@ -818,6 +822,7 @@ export const catalogue: Catalogue = {
   Outbound: "الصادرة",
   "Outbound, answered": "الصادرة المُجابة",
   Outcome: "رمز الإنهاء",
+  "Outcome of {0}": "رمز الإنهاء الخاص بـ {0}",
   "Outgoing call": "مكالمة صادرة",
   Outsourced: "متعاقد خارجي",
   "Outsourced: sees pseudonyms in place of names and numbers":
@@ -1409,6 +1414,7 @@ export const catalogue: Catalogue = {
   "Your open work keeps calls from ringing.": "عملك المفتوح يمنع رنين المكالمات.",
   "Your queues are closed.": "قوائم انتظارك مغلقة.",
   "Your signature": "توقيعك",
+  "Your status becomes Available.": "ستصبح حالتك «متاح».",
   "{0} (not connected)": "{0} (غير موصول)",
   "{0} answered": "المُجابة: {0}",
   "{0} answered after {1} and talked for {2}.": "رد {0} بعد {1} وتحدث لمدة {2}.",
@@ -1426,6 +1432,7 @@ export const catalogue: Catalogue = {
   "{0} gets a login link that works for three days.": "سيصل إلى {0} رابط دخول صالح لثلاثة أيام.",
   "{0} got a reply": "تلقت ردًا: {0}",
   "{0} has joined the call. The caller hears you both.": "انضم {0} إلى المكالمة. المتصل يسمعكما.",
+  "{0} is away, so the customer may have to wait.": "{0} غائب، لذا قد يضطر العميل إلى الانتظار.",
   "{0} is busy.": "{0} مشغول.",
   "{0} is consulting you about {1}": "{0} يستشيرك بشأن {1}",
   "{0} is consulting you.": "{0} يستشيرك.",
@@ -1466,6 +1473,7 @@ export const catalogue: Catalogue = {
   "{0} ringing": "قيد الرنين: {0}",
   "{0} s to answer": "{0} ث للرد",
   "{0} set the status to {1}.": "غيّر {0} الحالة إلى {1}.",
+  "{0} set your status to {1} ({2}).": "غيّر {0} حالتك إلى {1} ({2}).",
   "{0} snoozed it until case #{1} is resolved.": "أجّلها {0} حتى تُحل التذكرة #{1}.",
   "{0} snoozed it until {1}.": "أجّلها {0} حتى {1}.",
   "{0} stops working at once.": "سيتوقف {0} عن العمل فورًا.",

@@ -116,6 +116,8 @@ export const catalogue: Catalogue = {
   Answered: "Beantwortet",
   "Answered after a transfer": "Nach Weiterleitung angenommen",
   "Answering machine": "Anrufbeantworter",
+  "Answering waiting callers and calling numbers need the agent role.":
+    "Um wartende Anrufer anzunehmen und Nummern anzurufen, ist die Rolle Agent nötig.",
   "Any channel": "Kanal: alle",
   "Any deadline": "Frist: alle",
   "Any duration": "Dauer: alle",
@@ -697,6 +699,8 @@ export const catalogue: Catalogue = {
   "No agent fits": "Kein passender Agent",
   "No agent has had this part of the call, so it has no outcome.":
     "Diesen Teil des Anrufs hat kein Agent bearbeitet, daher hat er keinen Abschlusscode.",
+  "No agent is free for a call. Wait for one, or set one who is away to Available.":
+    "Kein Agent ist für einen Anruf frei. Warten Sie, oder setzen Sie einen abwesenden auf „Verfügbar“.",
   "No agent is logged in": "Kein Agent ist angemeldet",
   "No answer": "Keine Antwort",
   "No application node is running.": "Es läuft kein Anwendungsknoten.",
@@ -839,6 +843,7 @@ export const catalogue: Catalogue = {
   Outbound: "Ausgehend",
   "Outbound, answered": "Ausgehend, angenommen",
   Outcome: "Abschlusscode",
+  "Outcome of {0}": "Abschlusscode von {0}",
   "Outgoing call": "Ausgehender Anruf",
   Outsourced: "Extern",
   "Outsourced: sees pseudonyms in place of names and numbers":
@@ -1452,6 +1457,7 @@ export const catalogue: Catalogue = {
   "Your open work keeps calls from ringing.": "Wegen Ihrer offenen Arbeit klingeln keine Anrufe.",
   "Your queues are closed.": "Ihre Warteschlangen sind geschlossen.",
   "Your signature": "Ihre Signatur",
+  "Your status becomes Available.": "Ihr Status wechselt auf „Verfügbar“.",
   "{0} (not connected)": "{0} (nicht verbunden)",
   "{0} answered": "{0} beantwortet",
   "{0} answered after {1} and talked for {2}.": "{0} nahm nach {1} an und sprach {2}.",
@@ -1473,6 +1479,8 @@ export const catalogue: Catalogue = {
   "{0} got a reply": "{0} mit Antwort",
   "{0} has joined the call. The caller hears you both.":
     "{0} ist dem Anruf beigetreten. Der Anrufer hört Sie beide.",
+  "{0} is away, so the customer may have to wait.":
+    "{0} ist abwesend, daher muss der Kunde eventuell warten.",
   "{0} is busy.": "{0} ist besetzt.",
   "{0} is consulting you about {1}": "{0} hat eine Rückfrage zu {1}",
   "{0} is consulting you.": "{0} hat eine Rückfrage an Sie.",
@@ -1514,6 +1522,7 @@ export const catalogue: Catalogue = {
   "{0} ringing": "{0} {0, plural, one {klingelt} other {klingeln}}",
   "{0} s to answer": "{0} s zum Annehmen",
   "{0} set the status to {1}.": "{0} hat den Status auf {1} gesetzt.",
+  "{0} set your status to {1} ({2}).": "{0} hat Ihren Status auf {1} gesetzt ({2}).",
   "{0} snoozed it until case #{1} is resolved.":
     "{0} hat sie zurückgestellt, bis Fall #{1} gelöst ist.",
   "{0} snoozed it until {1}.": "{0} hat sie bis {1} zurückgestellt.",

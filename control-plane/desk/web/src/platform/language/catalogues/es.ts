@@ -115,6 +115,8 @@ export const catalogue: Catalogue = {
   Answered: "Atendidas",
   "Answered after a transfer": "Atendidas tras transferencia",
   "Answering machine": "Contestador",
+  "Answering waiting callers and calling numbers need the agent role.":
+    "Para atender llamadas en espera y llamar a números se necesita el rol de agente.",
   "Any channel": "Canal: todos",
   "Any deadline": "Plazo: todos",
   "Any duration": "Duración: todas",
@@ -689,6 +691,8 @@ export const catalogue: Catalogue = {
   "No agent fits": "Ningún agente apto",
   "No agent has had this part of the call, so it has no outcome.":
     "Ningún agente atendió esta parte de la llamada, así que no tiene resultado.",
+  "No agent is free for a call. Wait for one, or set one who is away to Available.":
+    "Ningún agente está libre para una llamada. Espere, o ponga en Disponible a uno ausente.",
   "No agent is logged in": "No hay agentes conectados",
   "No answer": "Sin respuesta",
   "No application node is running.": "No hay ningún nodo de aplicaciones en marcha.",
@@ -830,6 +834,7 @@ export const catalogue: Catalogue = {
   Outbound: "Saliente",
   "Outbound, answered": "Salientes contestadas",
   Outcome: "Tipificación",
+  "Outcome of {0}": "Tipificación de {0}",
   "Outgoing call": "Llamada saliente",
   Outsourced: "Externo",
   "Outsourced: sees pseudonyms in place of names and numbers":
@@ -1438,6 +1443,7 @@ export const catalogue: Catalogue = {
   "Your open work keeps calls from ringing.": "Su trabajo abierto impide que suenen llamadas.",
   "Your queues are closed.": "Sus colas están cerradas.",
   "Your signature": "Su firma",
+  "Your status becomes Available.": "Su estado pasará a Disponible.",
   "{0} (not connected)": "{0} (sin conectar)",
   "{0} answered": "{0} {0, plural, one {atendida} many {atendidas} other {atendidas}}",
   "{0} answered after {1} and talked for {2}.": "{0} respondió tras {1} y habló durante {2}.",
@@ -1460,6 +1466,8 @@ export const catalogue: Catalogue = {
   "{0} got a reply": "{0} con respuesta",
   "{0} has joined the call. The caller hears you both.":
     "{0} se ha unido a la llamada. El cliente les oye a ambos.",
+  "{0} is away, so the customer may have to wait.":
+    "{0} está ausente, así que el cliente quizá tenga que esperar.",
   "{0} is busy.": "La línea de {0} está ocupada.",
   "{0} is consulting you about {1}": "{0} le consulta sobre {1}",
   "{0} is consulting you.": "{0} le está consultando.",
@@ -1499,6 +1507,7 @@ export const catalogue: Catalogue = {
   "{0} ringing": "{0} sonando",
   "{0} s to answer": "{0} s para responder",
   "{0} set the status to {1}.": "{0} cambió el estado a {1}.",
+  "{0} set your status to {1} ({2}).": "{0} cambió su estado a {1} ({2}).",
   "{0} snoozed it until case #{1} is resolved.":
     "{0} la pospuso hasta que se resuelva el caso #{1}.",
   "{0} snoozed it until {1}.": "{0} la pospuso hasta: {1}.",

@@ -115,6 +115,8 @@ export const catalogue: Catalogue = {
   Answered: "Répondus",
   "Answered after a transfer": "Décrochés après transfert",
   "Answering machine": "Répondeur",
+  "Answering waiting callers and calling numbers need the agent role.":
+    "Répondre aux appelants en attente et appeler des numéros exige le rôle d’agent.",
   "Any channel": "Tout canal",
   "Any deadline": "Toute échéance",
   "Any duration": "Toute durée",
@@ -695,6 +697,8 @@ export const catalogue: Catalogue = {
   "No agent fits": "Aucun agent ne convient",
   "No agent has had this part of the call, so it has no outcome.":
     "Aucun agent n’a traité cette partie de l’appel : elle n’a donc pas de qualification.",
+  "No agent is free for a call. Wait for one, or set one who is away to Available.":
+    "Aucun agent n’est libre pour un appel. Attendez, ou passez un agent absent à Disponible.",
   "No agent is logged in": "Aucun agent n’est connecté",
   "No answer": "Pas de réponse",
   "No application node is running.": "Aucun nœud applicatif n’est en service.",
@@ -836,6 +840,7 @@ export const catalogue: Catalogue = {
   Outbound: "Sortant",
   "Outbound, answered": "Sortants décrochés",
   Outcome: "Qualification",
+  "Outcome of {0}": "Qualification de {0}",
   "Outgoing call": "Appel sortant",
   Outsourced: "Externe",
   "Outsourced: sees pseudonyms in place of names and numbers":
@@ -1446,6 +1451,7 @@ export const catalogue: Catalogue = {
     "Votre travail en cours empêche les appels de sonner.",
   "Your queues are closed.": "Vos files sont fermées.",
   "Your signature": "Votre signature",
+  "Your status becomes Available.": "Votre statut passera à Disponible.",
   "{0} (not connected)": "{0} (non connecté)",
   "{0} answered": "Répondus : {0}",
   "{0} answered after {1} and talked for {2}.": "{0} a décroché après {1} et a parlé pendant {2}.",
@@ -1467,6 +1473,8 @@ export const catalogue: Catalogue = {
   "{0} got a reply": "{0} avec réponse",
   "{0} has joined the call. The caller hears you both.":
     "{0} a rejoint l’appel. L’appelant vous entend tous les deux.",
+  "{0} is away, so the customer may have to wait.":
+    "{0} n’est pas là : le client devra peut-être attendre.",
   "{0} is busy.": "La ligne de {0} est occupée.",
   "{0} is consulting you about {1}": "{0} vous consulte au sujet de {1}",
   "{0} is consulting you.": "{0} vous consulte.",
@@ -1508,6 +1516,7 @@ export const catalogue: Catalogue = {
   "{0} ringing": "{0} en sonnerie",
   "{0} s to answer": "{0} s pour répondre",
   "{0} set the status to {1}.": "{0} a changé le statut en {1}.",
+  "{0} set your status to {1} ({2}).": "{0} a changé votre statut en {1} ({2}).",
   "{0} snoozed it until case #{1} is resolved.":
     "{0} l’a reportée jusqu’à la résolution du dossier #{1}.",
   "{0} snoozed it until {1}.": "{0} l’a reportée jusqu’à : {1}.",

@@ -115,6 +115,8 @@ export const catalogue: Catalogue = {
   Answered: "Terjawab",
   "Answered after a transfer": "Dijawab setelah transfer",
   "Answering machine": "Mesin penjawab",
+  "Answering waiting callers and calling numbers need the agent role.":
+    "Menjawab penelepon yang menunggu dan menelepon nomor memerlukan peran agen.",
   "Any channel": "Semua saluran",
   "Any deadline": "Semua tenggat",
   "Any duration": "Semua durasi",
@@ -686,6 +688,8 @@ export const catalogue: Catalogue = {
   "No agent fits": "Tidak ada agen yang cocok",
   "No agent has had this part of the call, so it has no outcome.":
     "Bagian panggilan ini tidak ditangani agen, sehingga tidak memiliki disposisi.",
+  "No agent is free for a call. Wait for one, or set one who is away to Available.":
+    "Tidak ada agen yang bebas untuk panggilan. Tunggu, atau ubah agen yang tidak di tempat menjadi Tersedia.",
   "No agent is logged in": "Tidak ada agen yang masuk",
   "No answer": "Tidak ada jawaban",
   "No application node is running.": "Tidak ada node aplikasi yang berjalan.",
@@ -828,6 +832,7 @@ export const catalogue: Catalogue = {
   Outbound: "Panggilan keluar",
   "Outbound, answered": "Keluar, terjawab",
   Outcome: "Disposisi",
+  "Outcome of {0}": "Disposisi dari {0}",
   "Outgoing call": "Panggilan keluar",
   Outsourced: "Alih daya",
   "Outsourced: sees pseudonyms in place of names and numbers":
@@ -1429,6 +1434,7 @@ export const catalogue: Catalogue = {
   "Your open work keeps calls from ringing.": "Pekerjaan Anda yang terbuka menahan panggilan.",
   "Your queues are closed.": "Antrean Anda tutup.",
   "Your signature": "Tanda tangan Anda",
+  "Your status becomes Available.": "Status Anda akan menjadi Tersedia.",
   "{0} (not connected)": "{0} (tidak tersambung)",
   "{0} answered": "{0} terjawab",
   "{0} answered after {1} and talked for {2}.":
@@ -1449,6 +1455,8 @@ export const catalogue: Catalogue = {
   "{0} got a reply": "{0} mendapat balasan",
   "{0} has joined the call. The caller hears you both.":
     "{0} bergabung dalam panggilan. Penelepon mendengar Anda berdua.",
+  "{0} is away, so the customer may have to wait.":
+    "{0} tidak di tempat, jadi pelanggan mungkin harus menunggu.",
   "{0} is busy.": "{0} sedang sibuk.",
   "{0} is consulting you about {1}": "{0} berkonsultasi dengan Anda tentang {1}",
   "{0} is consulting you.": "{0} sedang berkonsultasi dengan Anda.",
@@ -1490,6 +1498,7 @@ export const catalogue: Catalogue = {
   "{0} ringing": "{0} berdering",
   "{0} s to answer": "{0} dtk untuk menjawab",
   "{0} set the status to {1}.": "{0} mengubah status menjadi {1}.",
+  "{0} set your status to {1} ({2}).": "{0} mengubah status Anda menjadi {1} ({2}).",
   "{0} snoozed it until case #{1} is resolved.": "{0} menundanya sampai kasus #{1} diselesaikan.",
   "{0} snoozed it until {1}.": "{0} menundanya sampai {1}.",
   "{0} stops working at once.": "{0} langsung berhenti berfungsi.",

@@ -115,6 +115,8 @@ export const catalogue: Catalogue = {
   Answered: "応答済み",
   "Answered after a transfer": "転送後の応答",
   "Answering machine": "留守番電話",
+  "Answering waiting callers and calling numbers need the agent role.":
+    "待機中の着信への応答と番号への発信には、エージェントのロールが必要です。",
   "Any channel": "チャネル：すべて",
   "Any deadline": "期限：すべて",
   "Any duration": "所要時間：すべて",
@@ -683,6 +685,8 @@ export const catalogue: Catalogue = {
   "No agent fits": "該当エージェントなし",
   "No agent has had this part of the call, so it has no outcome.":
     "通話のこの部分はエージェントが対応していないため、対応結果はありません。",
+  "No agent is free for a call. Wait for one, or set one who is away to Available.":
+    "通話に対応できるエージェントがいません。空くのを待つか、離席中のエージェントを「受付可」にしてください。",
   "No agent is logged in": "ログイン中のエージェントはいません",
   "No answer": "応答なし",
   "No application node is running.": "稼働中のアプリケーションノードがありません。",
@@ -823,6 +827,7 @@ export const catalogue: Catalogue = {
   Outbound: "アウトバウンド",
   "Outbound, answered": "応答された発信",
   Outcome: "対応結果",
+  "Outcome of {0}": "{0} の対応結果",
   "Outgoing call": "発信",
   Outsourced: "外部委託",
   "Outsourced: sees pseudonyms in place of names and numbers": "外部委託：名前と番号を仮名で表示",
@@ -1423,6 +1428,7 @@ export const catalogue: Catalogue = {
   "Your open work keeps calls from ringing.": "対応中の作業があるため着信しません。",
   "Your queues are closed.": "担当のキューは営業時間外です。",
   "Your signature": "自分の署名",
+  "Your status becomes Available.": "あなたのステータスは「受付可」になります。",
   "{0} (not connected)": "{0}（未接続）",
   "{0} answered": "応答{0}件",
   "{0} answered after {1} and talked for {2}.": "{0}が{1}後に応答し、{2}通話しました。",
@@ -1442,6 +1448,8 @@ export const catalogue: Catalogue = {
   "{0} got a reply": "返信済み{0}件",
   "{0} has joined the call. The caller hears you both.":
     "{0}が通話に参加しました。発信者には二人の声が聞こえます。",
+  "{0} is away, so the customer may have to wait.":
+    "{0} は不在のため、お客様をお待たせする可能性があります。",
   "{0} is busy.": "{0}は話中です。",
   "{0} is consulting you about {1}": "{0}から{1}についての相談",
   "{0} is consulting you.": "{0}から相談を受けています。",
@@ -1483,6 +1491,7 @@ export const catalogue: Catalogue = {
   "{0} ringing": "呼び出し中{0}件",
   "{0} s to answer": "応答期限まで{0}秒",
   "{0} set the status to {1}.": "{0}がステータスを{1}に変更しました。",
+  "{0} set your status to {1} ({2}).": "{0} があなたのステータスを {1} に変更しました（{2}）。",
   "{0} snoozed it until case #{1} is resolved.": "{0}がケース#{1}の解決までスヌーズしました。",
   "{0} snoozed it until {1}.": "{0}が{1}までスヌーズしました。",
   "{0} stops working at once.": "{0}はすぐに使用できなくなります。",

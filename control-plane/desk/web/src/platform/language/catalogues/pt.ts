@@ -115,6 +115,8 @@ export const catalogue: Catalogue = {
   Answered: "Atendidas",
   "Answered after a transfer": "Atendidas após transferência",
   "Answering machine": "Secretária eletrônica",
+  "Answering waiting callers and calling numbers need the agent role.":
+    "Atender chamadas em espera e ligar para números exige a função de agente.",
   "Any channel": "Qualquer canal",
   "Any deadline": "Qualquer prazo",
   "Any duration": "Qualquer duração",
@@ -692,6 +694,8 @@ export const catalogue: Catalogue = {
   "No agent fits": "Nenhum agente compatível",
   "No agent has had this part of the call, so it has no outcome.":
     "Nenhum agente atendeu esta parte da chamada, por isso ela não tem tabulação.",
+  "No agent is free for a call. Wait for one, or set one who is away to Available.":
+    "Nenhum agente está livre para uma chamada. Aguarde, ou mude um ausente para Disponível.",
   "No agent is logged in": "Nenhum agente conectado",
   "No answer": "Não atende",
   "No application node is running.": "Nenhum nó de aplicação está em execução.",
@@ -832,6 +836,7 @@ export const catalogue: Catalogue = {
   Outbound: "De saída",
   "Outbound, answered": "De saída, atendidas",
   Outcome: "Tabulação",
+  "Outcome of {0}": "Tabulação de {0}",
   "Outgoing call": "Chamada efetuada",
   Outsourced: "Terceirizado",
   "Outsourced: sees pseudonyms in place of names and numbers":
@@ -1437,6 +1442,7 @@ export const catalogue: Catalogue = {
     "Seu trabalho em aberto impede que as chamadas toquem.",
   "Your queues are closed.": "Suas filas estão fechadas.",
   "Your signature": "Sua assinatura",
+  "Your status becomes Available.": "Seu status passará a Disponível.",
   "{0} (not connected)": "{0} (sem conexão)",
   "{0} answered": "Atendidas: {0}",
   "{0} answered after {1} and talked for {2}.": "{0} atendeu após {1} e falou por {2}.",
@@ -1457,6 +1463,8 @@ export const catalogue: Catalogue = {
   "{0} got a reply": "{0} com resposta",
   "{0} has joined the call. The caller hears you both.":
     "{0} entrou na chamada. O chamador ouve vocês dois.",
+  "{0} is away, so the customer may have to wait.":
+    "{0} está ausente, então o cliente pode ter que esperar.",
   "{0} is busy.": "{0} está ocupado.",
   "{0} is consulting you about {1}": "{0} está consultando você sobre {1}",
   "{0} is consulting you.": "{0} está consultando você.",
@@ -1497,6 +1505,7 @@ export const catalogue: Catalogue = {
   "{0} ringing": "{0} tocando",
   "{0} s to answer": "{0} s para atender",
   "{0} set the status to {1}.": "{0} alterou o status para {1}.",
+  "{0} set your status to {1} ({2}).": "{0} alterou seu status para {1} ({2}).",
   "{0} snoozed it until case #{1} is resolved.": "{0} a adiou até o caso #{1} ser resolvido.",
   "{0} snoozed it until {1}.": "{0} a adiou até {1}.",
   "{0} stops working at once.": "{0} deixa de funcionar imediatamente.",
