@@ -16,6 +16,7 @@ on_both!(
     a_tile_has_the_reports_service_level_and_a_status_against_its_target,
     the_last_hour_of_a_tile_reaches_into_yesterday_as_that_of_an_alert_does,
     waiting_conversations_are_in_the_order_of_their_deadlines_and_raise_an_alert,
+    an_agents_overdue_chat_is_listed_first_and_raises_an_alert_until_it_is_resolved,
     an_alert_waits_for_its_condition_to_last_and_does_not_flap,
     an_instance_without_the_router_leaves_the_alerts_to_one_that_watches_it,
     a_long_wait_and_a_long_call_raise_alerts_unless_they_are_turned_off,
@@ -139,6 +140,36 @@ async fn waiting_conversations_are_in_the_order_of_their_deadlines_and_raise_an_
     let caller = site.rows("call").await[0]["contact_id"].as_str().unwrap().to_owned();
     let waiting = site.api.get(&format!("/v1/live/waiting?callers={caller},other")).await;
     assert_eq!(waiting["earlier_calls"], json!({ caller: 2 }));
+}
+
+async fn an_agents_overdue_chat_is_listed_first_and_raises_an_alert_until_it_is_resolved(
+    site: Site,
+) {
+    site.channel("api", &mock(accept).await.0, "reply_minutes = 120").await;
+    site.channel("telegram", &mock(accept).await.0, "reply_minutes = 5").await;
+    let (anna, _) = site.user("anna", json!({ "roles": ["agent"] })).await;
+    let slow = arrive(&site, "api", 1).await;
+    advance_clock(MINUTE);
+    let quick = arrive(&site, "telegram", 2).await;
+    for id in [&slow, &quick] {
+        change(&site.api, id, json!({ "agent": anna })).await;
+    }
+    let live = site.api.get("/v1/live").await;
+    assert_eq!(
+        [0, 1].map(|place| live["conversations"][place]["id"].as_str()),
+        [Some(&*quick), Some(&*slow)]
+    );
+
+    let start =
+        site.api.get(&format!("/v1/conversations/{quick}")).await["conversation"]["waiting_since"]
+            .take();
+    let mut alerts = Alerts { site: &site, now: serde_json::from_value(start.clone()).unwrap() };
+    let fields = "kind group agent from";
+    assert_eq!(alerts.after(5 * MINUTE, fields).await, json!([]));
+    let overdue = json!([["long_wait", "messenger", anna, start]]);
+    assert_eq!(alerts.after(MINUTE, fields).await, overdue);
+    change(&site.api, &quick, json!({ "status": "resolved" })).await;
+    assert_eq!(alerts.after(SECOND, "ended_at").await, json!([[alerts.now]]));
 }
 
 async fn an_alert_waits_for_its_condition_to_last_and_does_not_flap(site: Site) {

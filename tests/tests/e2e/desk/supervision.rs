@@ -118,6 +118,7 @@ async fn take_over(lead: &Page, agent: &Page) -> Result<()> {
         .await?;
     inspect(agent, "desk-taken-over").await?;
     click(agent, "Done").await?;
+    shows(lead, "Call from").await?;
     bar_shows(lead, "Hold.*Consult.*Transfer.*End call.*Resume recording").await?;
     hear(lead, "monitor", CUSTOMER_HZ).await?;
 
@@ -139,7 +140,7 @@ async fn barge_and_stay(lead: &Page, agent: &Page) -> Result<()> {
     hear(agent, "speaker", CUSTOMER_HZ).await?;
     click(agent, "Leave call").await?;
     click(agent, "Done").await?;
-    click(lead, "Your call").await?;
+    shows(lead, "Call from").await?;
     hear(lead, "monitor", CUSTOMER_HZ).await?;
     click(lead, "End call").await?;
     click(lead, "Done").await

@@ -1,4 +1,5 @@
-//! Finds what is beyond a threshold now. There is at most one of each kind for a queue's channels, or for a call.
+//! Finds what is beyond a threshold now. There is at most one of each kind for a queue's channels, for an
+//! agent's conversations in them, or for a call.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +36,7 @@ pub(super) struct Condition {
     queue: String,
     /// Of `long_wait` and `service_level`.
     group: Option<ChannelGroup>,
-    /// Of `long_call`, as is `ticket`.
+    /// Of `long_call`, as is `ticket`, and of a `long_wait` in conversations that this agent owns.
     agent: Option<UserId>,
     ticket: Option<String>,
     /// Those who wait, or who count in the service level. Null for `long_wait` and `long_call`.
@@ -52,8 +53,8 @@ impl Condition {
     }
 
     pub(super) fn is_same(&self, other: &Self) -> bool {
-        (self.kind, &self.queue, self.group, &self.ticket)
-            == (other.kind, &other.queue, other.group, &other.ticket)
+        (self.kind, &self.queue, self.group, &self.agent, &self.ticket)
+            == (other.kind, &other.queue, other.group, &other.agent, &other.ticket)
     }
 
     fn long_wait(queue: &str, group: ChannelGroup, from: Timestamp) -> Self {
@@ -79,6 +80,7 @@ pub(super) async fn find(desk: &Desk, rules: &Rules, now: Timestamp) -> Result<V
     let mut db = desk.store.read().await?;
     let mut found = Vec::from_iter(queues.iter().filter_map(find_no_agent));
     found.extend(find_waits(&mut db, &queues, rules, now).await?);
+    found.extend(find_overdue_chats(&mut db, now - rules.overdue_minutes * MINUTE).await?);
     found.extend(find_long_calls(&presence, now - rules.long_call_minutes * MINUTE));
     if rules.service_level_customers > 0 {
         found.extend(find_low_levels(desk, &mut db, rules, now).await?);
@@ -138,6 +140,28 @@ async fn find_waits(
     let long =
         longest.iter().map(|((queue, group), from)| Condition::long_wait(queue, *group, *from));
     Ok(many.chain(long).collect())
+}
+
+/// Leaves out e-mail and voicemail, whose customers do not wait at a screen.
+async fn find_overdue_chats(db: &mut Db, due_by: Timestamp) -> Result<Vec<Condition>> {
+    let sql = "SELECT queue, kind, agent, MIN(waiting_since) FROM conversation \
+        WHERE state = 'active' AND work_status = 'open' AND agent IS NOT NULL \
+        AND waiting_since IS NOT NULL AND due_at <= $1 GROUP BY queue, kind, agent";
+    let mut longest = BTreeMap::new();
+    for (queue, medium, agent, from) in
+        db.all::<(String, String, UserId, Timestamp)>(sql, args![due_by]).await?
+    {
+        let group = ChannelGroup::of(&medium);
+        if matches!(group, ChannelGroup::Chat | ChannelGroup::Messenger) {
+            let earliest = longest.entry((queue, group, agent)).or_insert(from);
+            *earliest = from.min(*earliest);
+        }
+    }
+    let conditions = longest.into_iter().map(|((queue, group, agent), from)| Condition {
+        agent: Some(agent),
+        ..Condition::long_wait(&queue, group, from)
+    });
+    Ok(conditions.collect())
 }
 
 fn find_long_calls(presence: &Presence, began_by: Timestamp) -> Vec<Condition> {

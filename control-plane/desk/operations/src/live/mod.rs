@@ -109,7 +109,8 @@ async fn read(cx: Context, _: NoParams, _: Empty) -> Result<Live> {
         FROM conversation WHERE state IN ('waiting', 'active') AND (work_status = 'open' OR is_overdue = 1) \
         GROUP BY queue, channel ORDER BY queue, channel";
     let conversations = "SELECT * FROM (SELECT c.id, c.number, c.contact_id, c.agent, c.queue, c.kind AS medium, c.is_overdue, \
-        COUNT(*) OVER (PARTITION BY c.agent) AS agent_total, ROW_NUMBER() OVER (PARTITION BY c.agent ORDER BY c.rank_at, c.id) AS place \
+        COUNT(*) OVER (PARTITION BY c.agent) AS agent_total, ROW_NUMBER() OVER (PARTITION BY c.agent \
+        ORDER BY c.is_overdue DESC, c.rank_at + COALESCE(c.due_at - c.waiting_since, 0), c.id) AS place \
         FROM conversation AS c JOIN contact ON contact.id = c.contact_id \
         WHERE c.state = 'active' AND c.work_status = 'open' AND c.agent IS NOT NULL AND contact.is_minor <= $1) AS ranked \
         WHERE place <= $2 ORDER BY agent, place";

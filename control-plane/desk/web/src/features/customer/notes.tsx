@@ -3,7 +3,7 @@ import { useLayoutEffect, useState } from "preact/hooks";
 import { anyOf, Button, Callout, optionsOf, Select, useNow } from "ui";
 import { useAction } from "ui/query";
 import type { Agent, Item } from "voxmesh";
-import { can, me, type Schemas, useSettings } from "../../platform/api";
+import { can, me, type Schemas, useSettings, useUserNames } from "../../platform/api";
 import { duration } from "../../platform/format";
 import { isEnter } from "../../platform/keys";
 import { t } from "../../platform/language";
@@ -57,6 +57,8 @@ export function Composer(props: ComposerProps) {
   const key = keyOf(subject);
   const { text = "", isOverdue } = useDraft(subject) ?? {};
   const outcome = useOutcome(ticket ?? "");
+  const recorded = call?.tickets.find(({ id }) => id === ticket);
+  const userName = useUserNames();
   const action = useAction();
   const save = () => action.run(() => saveDraft(key));
   useLayoutEffect(() => openDraft(key), [key]);
@@ -97,12 +99,15 @@ export function Composer(props: ComposerProps) {
         {!item && outcome.unsaved !== undefined && (
           <span class="small muted">{t("Not saved yet")}</span>
         )}
+        {!item && recorded?.agent && recorded.agent !== me.value?.user?.id && (
+          <span class="small muted">{t("Outcome of {0}", userName(recorded.agent))}</span>
+        )}
         {ticket && (
           <OutcomeSelect
             key={ticket}
             ticket={ticket}
             callId={callId ?? ""}
-            saved={call?.tickets.find(({ id }) => id === ticket)?.disposition ?? ""}
+            saved={recorded?.disposition ?? ""}
           />
         )}
         <Button

@@ -15,7 +15,7 @@ import { useParam } from "ui/router";
 import type { Item } from "voxmesh";
 import { can, type Schemas, userOf, useUserNames } from "../../platform/api";
 import { callerName, duration, initials } from "../../platform/format";
-import { iconOf, visitorName } from "../../records/conversations/names";
+import { iconOf, isCall as isVoicemail, visitorName } from "../../records/conversations/names";
 import {
   callIdOf,
   contactOf,
@@ -63,10 +63,13 @@ interface AgentsProps {
 function groupOf({ state, items, conversations }: Row) {
   if (items.length > 0) return "busy";
   if (state?.status !== "available") return state?.status ?? "offline";
-  return conversations.length > 0 ? "busy" : "available";
+  return conversations.some(({ medium }) => !isVoicemail(medium)) ? "busy" : "available";
 }
 
-function rowsOf({ centre, conversations, pending }: AgentsProps, nameOf: (id: string) => string) {
+function rowsOf(
+  { centre, conversations, pending, done }: AgentsProps,
+  nameOf: (id: string) => string,
+) {
   const rows = new Map<string, Row>();
   const rowOf = (id: string) => {
     const row = rows.get(id) ?? { id, name: nameOf(id), items: [], conversations: [], pending: 0 };
@@ -83,6 +86,8 @@ function rowsOf({ centre, conversations, pending }: AgentsProps, nameOf: (id: st
   for (const conversation of conversations)
     rowOf(conversation.agent).conversations.push(conversation);
   for (const [id, count] of Object.entries(pending)) rowOf(id).pending = count;
+  // The bot and API tokens resolve conversations too.
+  for (const id of Object.keys(done)) if (id !== "bot" && nameOf(id) !== id) rowOf(id);
   const isOffline = (row: Row) => Number(groupOf(row) === "offline");
   return [...rows.values()].sort(
     (left, right) => isOffline(left) - isOffline(right) || left.name.localeCompare(right.name),

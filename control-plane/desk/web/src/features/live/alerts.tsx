@@ -1,6 +1,6 @@
 // The alerts that desk has raised, each with what a supervisor can do about it.
 import { Card, type Children, Status, type Tone, url } from "ui";
-import { type Schemas, useUserNames } from "../../platform/api";
+import { can, type Schemas, useUserNames } from "../../platform/api";
 import { clock, nearMoment, percent, span } from "../../platform/format";
 import { t } from "../settings/language";
 import { AssignButton, canAssign } from "./assign";
@@ -58,6 +58,13 @@ export function Alerts({ alerts, customers, centre, now, onError }: AlertsProps)
         return { tone: "danger", title: t("No agent for {0}", queue), text, action: assign };
       }
       case "long_wait": {
+        if (agent)
+          return {
+            tone: "danger",
+            title: t("A reply is overdue"),
+            text: t("A customer of {0} in {1} has waited for {2}.", userName(agent), queue, lasted),
+            action: can("contacts") && link(url`/inbox/all?agent=${agent}`, t("Inbox")),
+          };
         const text = t("{0} in {1}: the longest wait is {2}.", GROUPS[group].title, queue, lasted);
         return { tone: "danger", title: t("A wait is too long"), text, action: assign };
       }
@@ -93,9 +100,9 @@ export function Alerts({ alerts, customers, centre, now, onError }: AlertsProps)
   };
   const entry = (alert: Alert) => {
     const { tone, title, text, action } = describe(alert);
-    const { kind, queue, group, ticket, since, ended_at } = alert;
+    const { kind, queue, group, agent, ticket, since, ended_at } = alert;
     return (
-      <li key={`${kind} ${queue} ${group} ${ticket}`}>
+      <li key={`${kind} ${queue} ${group} ${agent} ${ticket}`}>
         <div class="row">
           <Status tone={ended_at ? "idle" : tone} word={title} />
           <span class="push small muted" title={t("Since {0}", nearMoment(since))}>

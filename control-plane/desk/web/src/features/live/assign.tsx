@@ -1,9 +1,10 @@
 // Gives a waiting customer to an agent.
 import { Button, dialog } from "ui";
 import type { Agent } from "voxmesh";
-import { can, refreshOperations, request } from "../../platform/api";
+import { can, me, refreshOperations, request } from "../../platform/api";
 import { FormDialog, type Values } from "../../platform/form";
 import { describeAssignFailure } from "../../records/tickets/names";
+import { currentAgent } from "../../records/tickets/phone";
 import { readTarget, TargetField } from "../../records/tickets/targets";
 import { t } from "../settings/language";
 import type { Customer } from "./customers";
@@ -17,6 +18,12 @@ interface AssignProps {
 export const canAssign = ({ group, offeredTo }: Customer, socket?: Agent) =>
   group === "voice" ? Boolean(socket) && !offeredTo : can("conversations");
 
+async function assignCall(ticket: string, agent: string, socket?: Agent) {
+  const own = agent === me.value?.user?.id ? currentAgent() : undefined;
+  if (own && own.state?.status !== "available") await own.setStatus("available");
+  await socket?.assign(ticket, agent);
+}
+
 export function AssignButton({ customer, socket, label = t("Assign") }: AssignProps) {
   const { id, name, group } = customer;
   const isCall = group === "voice";
@@ -24,7 +31,7 @@ export function AssignButton({ customer, socket, label = t("Assign") }: AssignPr
     if (!values.text("target")) throw new Error(t("Choose an agent."));
     const { agent } = readTarget(values) as { agent: string };
     if (isCall)
-      await socket?.assign(id, agent).catch((error) => {
+      await assignCall(id, agent, socket).catch((error) => {
         throw new Error(describeAssignFailure(error));
       });
     else await request("PATCH /v1/conversations/{id}", { id }, { agent, expected_agent: "" });

@@ -2,18 +2,21 @@
 import { useEffect, useState } from "preact/hooks";
 import { Button, type Children, Icon, type Tone, useNow } from "ui";
 import { LIVE } from "ui/query";
-import type { Agent, Item } from "voxmesh";
-import { useQuery } from "../../platform/api";
+import type { Agent, AgentState, Item } from "voxmesh";
+import { useQuery, useUserNames } from "../../platform/api";
+import { nearMoment } from "../../platform/format";
 import { t } from "../../platform/language";
 import { causeOfStatus } from "../../records/tickets/failures";
 import { callIdOf, consultationOf, customerOf } from "../../records/tickets/items";
-import { describeError, describeFailure, outageOf } from "../../records/tickets/names";
+import { describeError, describeFailure, outageOf, statusOf } from "../../records/tickets/names";
 import { command, dispatch, liveCallOf, usePhoneState } from "../../records/tickets/phone";
 import type { Transfer } from "../../records/tickets/state";
 
 /** The mesh rings the number for 30 s. */
 const TRANSFER_WATCH_MS = 45_000;
 const RECORD_DELAY_MS = 30_000;
+/** The `since` of the last status whose notice the agent has closed. */
+const STATUS_SEEN_KEY = "status-seen";
 
 interface NoticeProps {
   tone: Tone;
@@ -132,6 +135,27 @@ function FailedOffersNotice({ count }: { count: number }) {
   return <Notice tone="warn" text={text} onClose={() => setClosedAt(count)} />;
 }
 
+/** It outlasts that status, which missed offers may end before the agent is back. */
+function StatusNotice({ state }: { state?: AgentState }) {
+  const [change, setChange] = useState<AgentState>();
+  useEffect(() => {
+    if (state?.set_by && localStorage.getItem(STATUS_SEEN_KEY) !== `${state.since}`)
+      setChange(state);
+  }, [state?.set_by, state?.since]);
+  const close = () => {
+    localStorage.setItem(STATUS_SEEN_KEY, `${change?.since}`);
+    setChange(undefined);
+  };
+  return change ? <StatusChange change={change} onClose={close} /> : null;
+}
+
+function StatusChange({ change, onClose }: { change: AgentState; onClose: () => void }) {
+  const name = useUserNames()(change.set_by ?? "");
+  const { word } = statusOf(change);
+  const text = t("{0} set your status to {1} ({2}).", name, word, nearMoment(change.since));
+  return <Notice tone="warn" text={text} onClose={onClose} />;
+}
+
 export function Notices({ agent, item }: { agent?: Agent; item?: Item }) {
   const { refusal, emergencyFailure, transfer } = usePhoneState();
   const error = agent?.phone?.error;
@@ -148,6 +172,7 @@ export function Notices({ agent, item }: { agent?: Agent; item?: Item }) {
       )}
       {agent && <MicrophoneNotice agent={agent} />}
       {agent && <OutageNotice agent={agent} />}
+      {agent && <StatusNotice state={agent.state} />}
       {failures && !outageOf(agent) ? <FailedOffersNotice count={failures} /> : null}
       {refusal && !isRepeated && (
         <Notice

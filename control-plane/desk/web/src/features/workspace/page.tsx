@@ -179,6 +179,11 @@ export function CallPage({ id }: { id: string }) {
   const { call, contact, contactId } = useCaller(id);
   const transcript = useTranscript(id, Boolean(contactId));
   const customer = contact.data ? contactName(contact.data) : t("Customer");
+  const agent = useCallAgent();
+  // The record learns of the user's own part of the call only some time after it has begun.
+  const item = agent?.state?.items.findLast(
+    (one) => callIdOf(one) === id && one.state !== "offered" && one.kind !== "consultation",
+  );
   useTitle(t("Call"));
   return (
     <>
@@ -201,7 +206,9 @@ export function CallPage({ id }: { id: string }) {
                   contactId={contactId}
                   callId={id}
                   call={data.call}
-                  ticket={editableTicket(data.call)?.id}
+                  ticket={item?.ticket ?? editableTicket(data.call)?.id}
+                  agent={agent}
+                  item={item}
                   hasTranscript={Boolean(transcript?.utterances.length)}
                 />
               ) : (

@@ -228,7 +228,7 @@ function UserDialog({ user }: { user?: User }) {
         label={t("May call numbers that begin with")}
         name="dial"
         value={rights?.dial.join(", ")}
-        hint={t("For example: {0}", "+49, +1202")}
+        hint={`${t("Answering waiting callers and calling numbers need the agent role.")} ${t("For example: {0}", "+49, +1202")}`}
       />
       <div class="stack tight">
         <Check
@@ -299,7 +299,9 @@ export function Users() {
   };
   const columns: Columns<User> = {
     [t("Name")]: (user) => <b>{user.name}</b>,
-    [t("E-mail")]: (user) => <Address user={user} failure={failures?.find(({ user_id }) => user_id === user.id)} />,
+    [t("E-mail")]: (user) => (
+      <Address user={user} failure={failures?.find(({ user_id }) => user_id === user.id)} />
+    ),
     [t("Roles")]: ({ rights }) => (
       <div class="long">{rights.roles.map((role) => roleNames()[role]).join(", ")}</div>
     ),

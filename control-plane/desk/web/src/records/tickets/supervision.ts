@@ -1,6 +1,7 @@
 // The supervisor's phone, which outlasts the pages. It opens, and with it the microphone, for a monitored call.
 // After a take-over, its socket controls the call as an agent's does.
 import { Store, useStore } from "ui";
+import { navigate } from "ui/router";
 import { Agent, type Item, type Message, type MonitorMode, Phone } from "voxmesh";
 import { can, me, request, userOf } from "../../platform/api";
 import { t } from "../../platform/language";
@@ -102,7 +103,11 @@ function settle() {
   const socket = supervisor.value;
   const ticket = monitoring.value?.item.ticket;
   if (!socket || isOpening || isResuming) return;
-  if (ticket && !socket.callOf(ticket)) monitoring.set(undefined);
+  if (ticket && !socket.callOf(ticket)) {
+    monitoring.set(undefined);
+    const isTakenOver = socket.state?.items.some(({ taken_over }) => taken_over === ticket);
+    if (isTakenOver) navigate(can("phone") ? "/" : "/inbox");
+  }
   const isOwn = can("supervise") && userOf(socket.login.claims.sub) === me.value?.user?.id;
   // The next user of this page must not monitor in the name of the last one.
   if (!liveCallOf(socket) && !(isOwn && hasItems(socket))) close();

@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { Callout, Input, type State, Status } from "ui";
 import { SLOW } from "ui/query";
-import { me, type Schemas, useQuery } from "../../platform/api";
+import { can, me, type Schemas, useQuery } from "../../platform/api";
 import type { Values } from "../../platform/form";
 import { duration } from "../../platform/format";
 import { t } from "../../platform/language";
@@ -72,7 +72,7 @@ interface TargetFieldProps {
   /** A call needs somebody now. A conversation can wait for a closed queue or an absent colleague. */
   isCall?: boolean;
   isChat?: boolean;
-  /** It lists no queues, and for a call only those who are free can be chosen. */
+  /** It lists no queues, and for a call only those who are free, and the user, can be chosen. */
   isAssignment?: boolean;
   /** Not offered. */
   except?: string | null;
@@ -100,12 +100,38 @@ export function TargetField(props: TargetFieldProps) {
   const found = Object.values(groups).flat().filter(fits);
   const selected =
     found.length === 1 ? found[0] : found.find((row) => JSON.stringify(row.target) === chosen);
-  // An outsourced agent learns nobody's presence.
-  const mayReturn = isChat && selected?.isDisconnected && !me.value?.user?.rights.is_outsourced;
+  const isOwn = ({ target }: Row) => "agent" in target && target.agent === me.value?.user?.id;
+  const isUnfit = (row: Row) => {
+    if (!isCall || !isAssignment) return isCall && row.isAbsent;
+    const tone = row.state?.tone ?? "ok";
+    // Assigning a call to oneself sets the status.
+    return isOwn(row) ? tone === "busy" : tone !== "ok";
+  };
+  const isAway = ["warn", "idle"].includes(selected?.state?.tone ?? "");
+  const warning = () => {
+    if (isAssignment && isCall) {
+      if (Object.values(groups).flat().every(isUnfit))
+        return [
+          t("No agent is free for a call. Wait for one, or set one who is away to Available."),
+          can("phone")
+            ? ""
+            : t("Answering waiting callers and calling numbers need the agent role."),
+        ].join(" ");
+      return selected && isOwn(selected) && isAway && t("Your status becomes Available.");
+    }
+    if (isCall || !selected || !("agent" in selected.target)) return undefined;
+    // An outsourced agent learns nobody's presence.
+    if (me.value?.user?.rights.is_outsourced) return undefined;
+    if (isChat && selected.isDisconnected)
+      return t(
+        "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.",
+        selected.name,
+      );
+    return isAway && t("{0} is away, so the customer may have to wait.", selected.name);
+  };
   const option = (row: Row) => {
     const value = JSON.stringify(row.target);
-    const isBusy = isAssignment && row.state && row.state.tone !== "ok";
-    const isDisabled = isCall && (row.isAbsent || isBusy);
+    const isDisabled = isUnfit(row);
     return (
       <label key={value} class="row check">
         <input
@@ -126,13 +152,12 @@ export function TargetField(props: TargetFieldProps) {
   return (
     <div class="field tight">
       <span>{label}</span>
-      <Input label={isAssignment ? t("Search") : t("Search queues and colleagues")} value={words} onInput={setWords} />
-      <div
-        class="targets scroll"
-        role="radiogroup"
-        aria-label={label}
-        tabIndex={0}
-      >
+      <Input
+        label={isAssignment ? t("Search") : t("Search queues and colleagues")}
+        value={words}
+        onInput={setWords}
+      />
+      <div class="targets scroll" role="radiogroup" aria-label={label} tabIndex={0}>
         {found.length === 0 && <p class="muted">{t("Nothing was found.")}</p>}
         {Object.entries(groups).flatMap(([title, rows]) => {
           const shown = rows.filter(fits).sort((left, right) => rank(left) - rank(right));
@@ -146,14 +171,7 @@ export function TargetField(props: TargetFieldProps) {
             : [];
         })}
       </div>
-      {mayReturn && (
-        <Callout tone="warn">
-          {t(
-            "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.",
-            selected.name,
-          )}
-        </Callout>
-      )}
+      {warning() && <Callout tone="warn">{warning()}</Callout>}
     </div>
   );
 }

@@ -75,7 +75,7 @@ export const SETTINGS: Specs = {
   service_level_customers: threshold("The last hour is below target, with at least (customers)"),
   waiting_customers: threshold("Too many wait in a queue (customers)"),
   call_wait_s: threshold("A caller has waited (seconds)"),
-  overdue_minutes: threshold("An unassigned conversation is overdue by (minutes)"),
+  overdue_minutes: threshold("A chat or an unassigned conversation is overdue by (minutes)"),
   no_agent_s: threshold("Customers wait while no agent fits (seconds)"),
   long_call_minutes: threshold("A call has lasted (minutes)"),
 };
