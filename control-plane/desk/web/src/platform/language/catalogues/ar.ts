@@ -951,6 +951,7 @@ export const catalogue: Catalogue = {
   Ringing: "يرن",
   Roles: "الأدوار",
   Roster: "جدول المناوبات",
+  "Return them to the queue": "إعادتها إلى قائمة الانتظار",
   "Roster this week": "جدولة هذا الأسبوع",
   Rostered: "المجدوَل",
   "Rostered hours": "الساعات المجدولة",
@@ -1411,6 +1412,7 @@ export const catalogue: Catalogue = {
   "Your company requires an authenticator app.": "تشترط شركتك تطبيق مصادقة.",
   "Your mailboxes, other systems and backups keep their own copies.":
     "تحتفظ صناديق بريدك والأنظمة الأخرى والنسخ الاحتياطية بنسخها الخاصة.",
+  "Your open chats wait while you are away.": "تنتظر محادثاتك المفتوحة أثناء غيابك.",
   "Your open work keeps calls from ringing.": "عملك المفتوح يمنع رنين المكالمات.",
   "Your queues are closed.": "قوائم انتظارك مغلقة.",
   "Your signature": "توقيعك",

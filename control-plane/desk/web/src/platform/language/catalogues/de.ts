@@ -975,6 +975,7 @@ export const catalogue: Catalogue = {
   Ringing: "Klingelt",
   Roles: "Rollen",
   Roster: "Dienstplan",
+  "Return them to the queue": "Zurück in die Warteschlange",
   "Roster this week": "Diese Woche planen",
   Rostered: "Eingeplant",
   "Rostered hours": "Eingeplante Stunden",
@@ -1454,6 +1455,8 @@ export const catalogue: Catalogue = {
   "Your company requires an authenticator app.": "Ihre Firma verlangt eine Authenticator-App.",
   "Your mailboxes, other systems and backups keep their own copies.":
     "Ihre Postfächer, andere Systeme und Sicherungen behalten ihre eigenen Kopien.",
+  "Your open chats wait while you are away.":
+    "Ihre offenen Chats warten, solange Sie abwesend sind.",
   "Your open work keeps calls from ringing.": "Wegen Ihrer offenen Arbeit klingeln keine Anrufe.",
   "Your queues are closed.": "Ihre Warteschlangen sind geschlossen.",
   "Your signature": "Ihre Signatur",

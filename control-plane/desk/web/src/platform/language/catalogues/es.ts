@@ -966,6 +966,7 @@ export const catalogue: Catalogue = {
   Ringing: "Sonando",
   Roles: "Roles",
   Roster: "Turnos",
+  "Return them to the queue": "Devolverlos a la cola",
   "Roster this week": "Planificar esta semana",
   Rostered: "Planificado",
   "Rostered hours": "Horas planificadas",
@@ -1440,6 +1441,7 @@ export const catalogue: Catalogue = {
     "Su empresa exige una aplicación de autenticación.",
   "Your mailboxes, other systems and backups keep their own copies.":
     "Sus buzones, otros sistemas y las copias de seguridad conservan sus propias copias.",
+  "Your open chats wait while you are away.": "Sus chats abiertos esperan mientras está ausente.",
   "Your open work keeps calls from ringing.": "Su trabajo abierto impide que suenen llamadas.",
   "Your queues are closed.": "Sus colas están cerradas.",
   "Your signature": "Su firma",

@@ -972,6 +972,7 @@ export const catalogue: Catalogue = {
   Ringing: "En sonnerie",
   Roles: "Rôles",
   Roster: "Planning",
+  "Return them to the queue": "Les remettre en file d’attente",
   "Roster this week": "Planifier cette semaine",
   Rostered: "Planifié",
   "Rostered hours": "Heures planifiées",
@@ -1447,6 +1448,7 @@ export const catalogue: Catalogue = {
     "Votre entreprise exige une application d’authentification.",
   "Your mailboxes, other systems and backups keep their own copies.":
     "Vos boîtes aux lettres, les autres systèmes et les sauvegardes conservent leurs propres copies.",
+  "Your open chats wait while you are away.": "Vos chats ouverts attendent pendant votre absence.",
   "Your open work keeps calls from ringing.":
     "Votre travail en cours empêche les appels de sonner.",
   "Your queues are closed.": "Vos files sont fermées.",

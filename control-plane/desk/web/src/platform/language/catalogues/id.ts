@@ -962,6 +962,7 @@ export const catalogue: Catalogue = {
   Ringing: "Berdering",
   Roles: "Peran",
   Roster: "Jadwal",
+  "Return them to the queue": "Kembalikan ke antrean",
   "Roster this week": "Jadwalkan minggu ini",
   Rostered: "Terjadwal",
   "Rostered hours": "Jam terjadwal",
@@ -1431,6 +1432,8 @@ export const catalogue: Catalogue = {
     "Perusahaan Anda mewajibkan aplikasi autentikator.",
   "Your mailboxes, other systems and backups keep their own copies.":
     "Kotak surat, sistem lain, dan cadangan Anda tetap menyimpan salinannya sendiri.",
+  "Your open chats wait while you are away.":
+    "Obrolan terbuka Anda menunggu selama Anda tidak ada.",
   "Your open work keeps calls from ringing.": "Pekerjaan Anda yang terbuka menahan panggilan.",
   "Your queues are closed.": "Antrean Anda tutup.",
   "Your signature": "Tanda tangan Anda",

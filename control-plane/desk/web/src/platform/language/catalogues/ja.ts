@@ -956,6 +956,7 @@ export const catalogue: Catalogue = {
   Ringing: "呼び出し中",
   Roles: "ロール",
   Roster: "勤務表",
+  "Return them to the queue": "キューに戻す",
   "Roster this week": "この週の勤務表を作成",
   Rostered: "勤務予定",
   "Rostered hours": "勤務予定時間",
@@ -1425,6 +1426,8 @@ export const catalogue: Catalogue = {
   "Your company requires an authenticator app.": "会社の設定により、認証アプリが必須です。",
   "Your mailboxes, other systems and backups keep their own copies.":
     "メールボックス、他のシステム、バックアップには、それぞれのコピーが残ります。",
+  "Your open chats wait while you are away.":
+    "離席中、対応中のチャットはお待たせしたままになります。",
   "Your open work keeps calls from ringing.": "対応中の作業があるため着信しません。",
   "Your queues are closed.": "担当のキューは営業時間外です。",
   "Your signature": "自分の署名",

@@ -966,6 +966,7 @@ export const catalogue: Catalogue = {
   Ringing: "Tocando",
   Roles: "Funções",
   Roster: "Escala",
+  "Return them to the queue": "Devolvê-los à fila",
   "Roster this week": "Montar a escala desta semana",
   Rostered: "Escalado",
   "Rostered hours": "Horas escaladas",
@@ -1438,6 +1439,8 @@ export const catalogue: Catalogue = {
   "Your company requires an authenticator app.": "Sua empresa exige um app autenticador.",
   "Your mailboxes, other systems and backups keep their own copies.":
     "Suas caixas de correio, outros sistemas e backups mantêm as próprias cópias.",
+  "Your open chats wait while you are away.":
+    "Seus chats abertos esperam enquanto você está ausente.",
   "Your open work keeps calls from ringing.":
     "Seu trabalho em aberto impede que as chamadas toquem.",
   "Your queues are closed.": "Suas filas estão fechadas.",

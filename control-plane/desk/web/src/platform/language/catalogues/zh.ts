@@ -940,6 +940,7 @@ export const catalogue: Catalogue = {
   Ringing: "振铃中",
   Roles: "角色",
   Roster: "班表",
+  "Return them to the queue": "退回队列",
   "Roster this week": "为本周排班",
   Rostered: "已排班",
   "Rostered hours": "已排工时",
@@ -1389,6 +1390,7 @@ export const catalogue: Catalogue = {
   "Your company requires an authenticator app.": "您的公司要求使用身份验证器应用。",
   "Your mailboxes, other systems and backups keep their own copies.":
     "您的邮箱、其他系统和备份仍保留各自的副本。",
+  "Your open chats wait while you are away.": "您离开期间，未结束的在线咨询会一直等待。",
   "Your open work keeps calls from ringing.": "有未完成的工作，来电不会振铃。",
   "Your queues are closed.": "你的队列已关闭。",
   "Your signature": "你的签名",
