@@ -39,6 +39,9 @@ pub(super) async fn pass_a_call_on(
     let_calls_ring_during_chats(agent).await?;
     transfer_to_a_narrow_screen(agent, colleague).await?;
     consult_and_hand_back(colleague, agent).await?;
+    go(colleague, "/contacts").await?;
+    await_on_top(colleague, ".me .obstacle a").await?;
+    check_on_phone(colleague, "desk-wrap-up", ".me .obstacle a").await?;
     callers.agent.hang_up_all();
     click(agent, "Done").await?;
     await_card(agent, "Calls on").await?;
@@ -98,6 +101,7 @@ async fn transfer_to_a_narrow_screen(agent: &Page, colleague: &Page) -> Result<(
     check_on_phone(colleague, "desk-offer", ".offer .button, .me .status, .dial").await?;
     colleague.click(".offer .answer").await?;
     await_note(colleague, "Order 7 is late.").await?;
+    check_on_phone(colleague, "desk-call", ".softphone .button, .to-customer").await?;
     click(agent, "Done").await
 }
 
@@ -121,6 +125,10 @@ async fn follow_a_new_capacity(api: &Api, agent: &Page) -> Result<()> {
     api.send(&format!("PUT /v1/users/{}", user["id"].as_str().context("no id")?), &changed).await?;
     await_card(agent, "Calls off.* of 7.*Your account takes no calls").await?;
     choose_in_user_menu(agent, "Offline").await?;
+    await_card(agent, "Your open chats wait").await?;
+    inspect(agent, "desk-break").await?;
+    click(agent, "Return them to the queue").await?;
+    shows(agent, "You have no conversations").await?;
     go(agent, "/contacts").await?;
     agent.wait_for("!document.querySelector('.inbox')").await?;
     go(agent, "/").await?;

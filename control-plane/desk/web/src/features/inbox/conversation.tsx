@@ -75,7 +75,7 @@ export function ConversationPanes({ id, back }: { id: string; back: string }) {
             {transcript && mayWrite && <Actions transcript={transcript} changer={changer} />}
             <Button
               kind={`square customer-toggle ${showsCustomer ? "pressed" : "quiet"}`}
-              icon="sliders"
+              icon="user"
               label={t("Customer and details")}
               onClick={() => setShowsCustomer(!showsCustomer)}
             />

@@ -74,6 +74,16 @@ function Idle({ agent }: { agent?: Agent }) {
   );
 }
 
+/** On a phone, the customer's pane is below the call's. */
+const ToCustomer = () => (
+  <Button
+    kind="quiet square to-customer"
+    icon="user"
+    label={t("Customer and details")}
+    onClick={() => document.querySelector(".pane.customer")?.scrollIntoView()}
+  />
+);
+
 /** The call in progress, the last one, or the next lead. */
 export function CallPanes() {
   const agent = useCallAgent();
@@ -114,6 +124,7 @@ export function CallPanes() {
           {id && !isOver && item.state !== "offered" && (
             <TranslationButton id={id} transcript={transcript} />
           )}
+          {shown && <ToCustomer />}
         </header>
         {isTest ? (
           <Empty icon="phone" title={t("This is your test call")}>

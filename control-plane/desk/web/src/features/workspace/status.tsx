@@ -1,8 +1,8 @@
 // The user's card, with the menu that sets the status. On a narrow screen, it is in the top bar.
 import { useRef, useState } from "preact/hooks";
 import { Button, dialog, Icon, Status } from "ui";
-import type { Agent } from "voxmesh";
-import { can, type Schemas, useSettings } from "../../platform/api";
+import type { Agent, Item } from "voxmesh";
+import { can, request, type Schemas, useSettings } from "../../platform/api";
 import { initials } from "../../platform/format";
 import { t } from "../../platform/language";
 import { Menu, MenuItem } from "../../platform/menu";
@@ -38,18 +38,27 @@ function useStatusChange(agent?: Agent) {
   return { wanted, choose: (choice: Choice) => agent && command(change(agent, choice)) };
 }
 
+const openChatsOf = (agent?: Agent) =>
+  agent?.state?.items.filter(({ channel, state }) => channel === "chat" && state === "active") ??
+  [];
+
+async function returnToQueues(chats: Item[], expected_agent: string) {
+  for (const { conversation: id, queue } of chats)
+    if (id) await request("PATCH /v1/conversations/{id}", { id }, { queue, expected_agent });
+}
+
 function Load({ agent, user }: { agent?: Agent; user: Schemas["User"] }) {
   const connection = can("phone") ? connectionOf(agent).word : undefined;
   const obstacle = callObstacleOf(agent, takesCalls());
   const { text, isSurprising } = describeObstacle(can("phone") ? obstacle : null);
   const why = text ?? (agent?.phone?.otherTab && connection);
   const capacity = user.rights.capacity.chat;
-  const chats = agent?.state?.items.filter(
-    (item) => item.channel === "chat" && item.state === "active",
-  );
+  const chats = openChatsOf(agent);
+  const leavesChats = chats.length > 0 && agent?.state?.status !== "available";
+  const isWrapUp = obstacle === "wrap_up";
   const isSetting = (obstacle === "chat" || obstacle === "email") && can("admin");
   return (
-    <div class={`row load ${isSurprising ? "surprising" : ""}`}>
+    <div class={`row load ${isSurprising || isWrapUp || leavesChats ? "surprising" : ""}`}>
       <span class="row calls" title={connection}>
         <Icon name="headset" kind="small" />
         {connection !== why && <span class="hidden">{connection}</span>}
@@ -58,7 +67,7 @@ function Load({ agent, user }: { agent?: Agent; user: Schemas["User"] }) {
       <span class="row" title={t("Open chats, and the most that you are offered")}>
         <Icon name="chat" kind="small" />
         {capacity > 0 && agent && takesChats(agent)
-          ? t("{0} of {1}", chats?.length ?? 0, capacity)
+          ? t("{0} of {1}", chats.length, capacity)
           : t("Chats off")}
       </span>
       <p class={`obstacle ${isSurprising ? "toned warn" : ""}`} role="status">
@@ -69,7 +78,21 @@ function Load({ agent, user }: { agent?: Agent; user: Schemas["User"] }) {
             <a href="/settings/blending">{t("Settings")}</a>
           </>
         )}
+        {isWrapUp && (
+          <>
+            {" "}
+            <a href="/">{t("Your call")}</a>
+          </>
+        )}
       </p>
+      {leavesChats && (
+        <p class="obstacle toned warn" role="status">
+          {t("Your open chats wait while you are away.")}{" "}
+          <Button onClick={() => command(returnToQueues(chats, user.id))}>
+            {t("Return them to the queue")}
+          </Button>
+        </p>
+      )}
       {can("phone") && <EmergencyWarning />}
       {/* During a call, the phone's bar has these. */}
       {agent && !liveCallOf(agent) && !agent.state?.items.some(isCall) && (
