@@ -1,4 +1,4 @@
-//! Withdrawing a reply, and undoing a bulk change.
+//! Withdrawing a reply, deleting a note, and undoing a bulk change.
 
 use desk_platform::maintenance::handle_deadlines;
 use desk_platform::{HOUR, MINUTE, SECOND, advance_clock, new_id, now};
@@ -11,11 +11,12 @@ use super::everyday_tools::label;
 use super::inbox::Agent;
 use super::personal_data::export;
 use super::restores::{back_up, lose_database};
-use super::search::{prepare, write};
-use super::site::{Client, Reply, Site};
+use super::search::{index, kinds, prepare, write};
+use super::site::{Client, PHONE, Reply, Site, call, call_id};
 
 on_both!(
     a_withdrawn_reply_leaves_the_widget_the_mail_and_the_export,
+    a_deleted_note_leaves_the_record_the_search_and_a_restored_backup,
     every_kind_of_bulk_change_is_undone_with_the_customers_wait,
     an_undo_keeps_what_has_happened_since,
     undoing_a_resolution_takes_back_the_web_chats_survey,
@@ -60,6 +61,7 @@ async fn a_withdrawn_reply_leaves_the_widget_the_mail_and_the_export(site: Site)
     for _ in 0..2 {
         assert_eq!(withdraw(&anna, &slip).await.id(), slip);
     }
+    anna.ask(&format!("DELETE /v1/messages/{slip}")).await.refused(409, "NOT_A_NOTE");
     assert_eq!(shown(&visitor).await.len(), 1);
     site.anybody.ask(&link).await.refused(404, "file");
     let note = site.messages(&id, "note").await.remove(0);
@@ -81,6 +83,54 @@ async fn a_withdrawn_reply_leaves_the_widget_the_mail_and_the_export(site: Site)
     let other = write(&site, 1, "Hello").await;
     let sent = anna.on(&other, "POST messages", json!({ "text": SLIP })).await.id();
     withdraw(&anna, &sent).await.refused(409, "NOT_WITHDRAWABLE");
+}
+
+async fn a_deleted_note_leaves_the_record_the_search_and_a_restored_backup(site: Site) {
+    prepare(&site).await;
+    let anna = Agent::with(&site, "anna", json!({})).await;
+    let ben = Agent::with(&site, "ben", json!({})).await;
+    let (_, lead) = site.user("lead", json!({ "roles": ["supervisor"] })).await;
+    site.receive(&call(1, PHONE, now() - HOUR, &json!({}))).await;
+    let contact = site.rows("call").await[0]["contact_id"].as_str().unwrap().to_owned();
+    let id = write(&site, 1, "Hello").await;
+    let mut deletions = Vec::new();
+    for call in [Some(call_id(1)), None] {
+        let note = json!({ "text": SLIP, "call_id": call });
+        let note = anna.send(&format!("POST /v1/contacts/{contact}/notes"), note).await.id();
+        deletions.push(format!("DELETE /v1/notes/{note}"));
+    }
+    for _ in 0..2 {
+        let note = json!({ "text": SLIP, "is_note": true, "mentions": [ben.id] });
+        let note = anna.on(&id, "POST messages", note).await.id();
+        deletions.push(format!("DELETE /v1/messages/{note}"));
+    }
+    index(&site).await;
+    assert_eq!(kinds(&site.api, "", "complains").await, "call contact conversation");
+    let backup = back_up(&site).await;
+
+    let question = site.messages(&id, "inbound").await.remove(0);
+    let line = format!("DELETE /v1/messages/{}", question["id"].as_str().unwrap());
+    lead.ask(&line).await.refused(409, "NOT_A_NOTE");
+    site.sql("UPDATE contact SET legal_hold = 1").await;
+    for line in &deletions {
+        ben.ask(line).await.refused(403, "author");
+        anna.ask(line).await.refused(409, "LEGAL_HOLD");
+    }
+    site.sql("UPDATE contact SET legal_hold = 0").await;
+    for (line, client) in deletions.iter().zip([&*anna, &lead, &*anna, &lead]) {
+        assert_eq!(ben.list("view=mentions").await, [id.as_str()]);
+        client.ask(line).await.ok();
+        client.ask(line).await.refused(404, "NOT_FOUND");
+    }
+    assert!(ben.list("view=mentions").await.is_empty());
+    assert_eq!(audited(&site, "note.delete").await, 2);
+    assert_eq!(audited(&site, "conversation.note_delete").await, 2);
+    for site in [&site, &lose_database(&site, &backup).await] {
+        assert_eq!(site.timeline(&contact).await.len(), 1);
+        assert!(site.messages(&id, "note").await.is_empty());
+        index(site).await;
+        assert_eq!(kinds(&site.api, "", "complains").await, "");
+    }
 }
 
 async fn audited(site: &Site, action: &str) -> usize {

@@ -2,17 +2,20 @@
 
 use desk_platform::keys::sha256_hex;
 use desk_platform::mesh::submission::Tickets as _;
-use desk_platform::{DAY, MINUTE, now};
+use desk_platform::{DAY, MINUTE, SECOND, advance_clock, now};
 use desk_records::conversations::routing::Conversations;
 use mesh_storage::http::multipart::with_wav;
 use proto::centre::TEST_CALL_NUMBER;
 use serde_json::{Value, json};
 
+use super::inbox::Agent;
 use super::router::MockRouter;
 use super::site::{OTHER_PHONE, PHONE, Reply, Site, call, call_id};
 
 on_both!(
     a_voicemail_is_queued_once_with_its_call_and_takes_no_reply,
+    the_owners_call_back_is_the_reply_to_a_voicemail,
+    the_timeline_says_what_became_of_an_unanswered_call,
     a_voicemail_is_exported_erased_and_expires,
     a_minors_voicemail_needs_the_right_and_the_key,
     a_voicemail_without_a_queue_or_a_number_arrives,
@@ -31,7 +34,7 @@ async fn post(site: &Site, path: &str, fields: &[(&str, &str)], sound: &[u8]) ->
 
 async fn leave(site: &Site, path: &str, number: u32, from: &str) -> Reply {
     let sid = format!("CA{}", call_id(number));
-    post(site, path, &[("CallSid", &sid), ("From", from)], SOUND).await
+    post(site, path, &[("CallSid", &sid), ("From", from), ("RecordingDuration", "7")], SOUND).await
 }
 
 async fn open_ones(site: &Site) -> Vec<Value> {
@@ -62,6 +65,7 @@ async fn a_voicemail_is_queued_once_with_its_call_and_takes_no_reply(site: Site)
     assert!(put.non_blocking, "its owner's phone must ring");
     let message = site.messages(&id, "inbound").await.remove(0);
     assert_eq!(message["call_id"], call_id(1));
+    assert_eq!([&shown["voicemail_s"], &message["attachments"][0]["duration_s"]], [7, 7]);
     let file = format!("GET /v1/messages/{}/attachments/0", message["id"].as_str().unwrap());
     assert_eq!(site.api.ask(&file).await.bytes, SOUND);
 
@@ -74,6 +78,79 @@ async fn a_voicemail_is_queued_once_with_its_call_and_takes_no_reply(site: Site)
     assert!(open_ones(&site).await.is_empty());
     leave(&site, PATH, 3, PHONE).await.ok();
     assert_ne!(open_ones(&site).await[0]["id"], id);
+}
+
+/// Returns the events of an agent's call to `PHONE`, which has begun 70 s ago.
+fn call_back(number: u32, agent: &str, result: &str) -> Vec<Value> {
+    advance_clock(5 * MINUTE);
+    let ticket = json!({ "kind": "outbound", "agent": agent, "result": result });
+    let mut events = call(number, OTHER_PHONE, now() - 72 * SECOND, &ticket);
+    for event in &mut events {
+        event["data"]["direction"] = json!("outbound-api");
+        event["data"]["to"] = json!(PHONE);
+    }
+    events
+}
+
+async fn the_owners_call_back_is_the_reply_to_a_voicemail(site: Site) {
+    let anna = Agent::with(&site, "anna", json!({})).await;
+    let ben = Agent::with(&site, "ben", json!({})).await;
+    leave(&site, PATH, 1, PHONE).await.ok();
+    let id = site.newest_conversation().await;
+    anna.take(&id).await;
+    site.receive(&call_back(2, &anna.id, "busy")).await;
+    site.receive(&call_back(3, &ben.id, "answered")).await;
+    let overtaken = call_back(4, &anna.id, "answered");
+    leave(&site, PATH, 5, PHONE).await.ok();
+    site.receive(&overtaken).await;
+    let shown = site.conversation(&id).await;
+    assert!(shown["due_at"].is_i64() && shown["ranked_since"] == shown["waiting_since"], "{shown}");
+
+    let reply = call_back(6, &anna.id, "answered");
+    for _ in 0..2 {
+        site.receive(&reply).await;
+    }
+    let shown = site.conversation(&id).await;
+    assert_eq!(
+        json!([shown["status"], shown["is_unanswered"], shown["due_at"], shown["ranked_since"]]),
+        json!(["open", false, null, null])
+    );
+    let events = site.messages(&id, "event").await;
+    let calls = events.iter().filter(|event| event["call_result"].is_string());
+    assert_eq!(
+        Value::from_iter(calls.map(|it| json!([it["call_id"], it["author"], it["call_result"]]))),
+        json!([
+            [call_id(2), anna.id, "busy"],
+            [call_id(3), ben.id, "answered"],
+            [call_id(4), anna.id, "answered"],
+            [call_id(6), anna.id, "answered"]
+        ])
+    );
+    let timings = site.rows("timing").await;
+    let response = timings.iter().find(|row| row["kind"] == "first").unwrap();
+    assert_eq!([&response["outcome"], &response["agent"]], ["answered", &anna.id]);
+}
+
+async fn the_timeline_says_what_became_of_an_unanswered_call(site: Site) {
+    let cases = [
+        (None, None, json!("menu")),
+        (None, Some("voicemail"), json!("voicemail")),
+        (None, Some("closed"), json!("closed")),
+        (Some("timeout"), Some("voicemail"), json!("voicemail")),
+        (Some("abandoned"), None, Value::Null),
+    ];
+    for (number, (wait, outcome, result)) in (1..).zip(cases) {
+        advance_clock(5 * MINUTE);
+        let mut events = call(number, PHONE, now() - 2 * MINUTE, &json!({ "result": wait }));
+        events[3]["data"]["cause"] = json!("caller_hung_up");
+        events[3]["data"]["outcome"] = json!(outcome);
+        if wait.is_none() {
+            events.drain(1..3);
+        }
+        site.receive(&events).await;
+        let contact = site.rows("call").await.remove(0)["contact_id"].take();
+        assert_eq!(site.timeline(contact.as_str().unwrap()).await[0]["result"], result, "{number}");
+    }
 }
 
 async fn a_voicemail_is_exported_erased_and_expires(site: Site) {

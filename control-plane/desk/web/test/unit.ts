@@ -5,6 +5,7 @@ import "./layers.test";
 import "./live.test";
 import "./mentions.test";
 import "./name.test";
+import "./order.test";
 import "./phone.test";
 import "./polling.test";
 import "./quotations.test";

@@ -326,7 +326,7 @@ async fn call_on_a_holiday(page: &Page, scene: &Scene) -> Result<()> {
     let sipp = Sipp { scenario, hold: TIMEOUT, ..caller(scene, "speaks", 5_062).await? };
     let _sipp = sipp.start(scene.mesh.dir())?;
     go(page, "/inbox/unassigned").await?;
-    eventually("the voicemail", TIMEOUT, async || Ok(open_row(page, "voicemail.wav").await.ok()))
+    eventually("the voicemail", TIMEOUT, async || Ok(open_row(page, "Voicemail 0:").await.ok()))
         .await
 }
 

@@ -75,7 +75,7 @@ fn an_uploaded_prompt_plays_without_desk_and_the_voicemail_reaches_the_inbox() {
         assert_eq!(prompts.heard(&report.context("no packet log")?), [3]);
 
         go(&page, "/inbox/unassigned").await?;
-        open_row(&page, "voicemail.wav").await?;
+        open_row(&page, "Voicemail 0:").await?;
         shows(&page, "Call the customer back").await?;
         inspect(&page, "desk-voicemail").await?;
         let seconds: f64 =

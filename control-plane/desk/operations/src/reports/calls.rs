@@ -1,7 +1,7 @@
 //! What became of each incoming call. A call with tickets counts with one of them, and so in that ticket's
 //! interval, queue and agent. Any other counts at its start.
 
-use desk_records::conversations::channel::CALL;
+use desk_records::timeline::result_without_ticket;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -29,18 +29,7 @@ pub(super) fn result_of_ticket() -> String {
 
 /// Returns the table `t` of the ended calls without a ticket.
 pub(super) fn without_ticket() -> String {
-    // The end of a call is reported in whole seconds at first, and by another clock.
-    let is_contained = format!(
-        "EXISTS (SELECT 1 FROM conversation WHERE contact_id = own.contact_id AND created_at >= own.started_at \
-         AND created_at < own.ended_at + 2000 AND kind = '{CALL}' AND queued_at IS NULL)"
-    );
-    let result = format!(
-        "CASE WHEN cause = 'screened' OR outcome = 'screened' OR screening_action = 'voicemail' THEN 'screened' \
-         WHEN outcome = 'forwarded' THEN 'forwarded' WHEN {is_contained} THEN 'bot' \
-         WHEN outcome IN ('closed', 'voicemail') THEN outcome \
-         WHEN cause NOT IN ('caller_hung_up', 'callee_hung_up', 'caller_cancelled', 'rejected', 'transferred') \
-         THEN 'failed' ELSE 'menu' END"
-    );
+    let result = result_without_ticket("own");
     let rest =
         "CAST('' AS TEXT) AS queue, CAST(NULL AS TEXT) AS agent, CAST('voice' AS TEXT) AS channel";
     format!(

@@ -76,6 +76,9 @@ pub struct Attachment {
     pub name: String,
     pub media_type: String,
     pub size: usize,
+    /// Of a voicemail.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub duration_s: Option<u32>,
     /// The `cid:` of an inline image, or the provider's lasting id of the file.
     pub content_id: Option<String>,
     /// Where the provider has it, until it is fetched.

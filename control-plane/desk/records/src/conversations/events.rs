@@ -78,6 +78,12 @@ pub struct MessageSent {
     pub mentions: Vec<UserId>,
 }
 
+/// No note of the conversation names these users any more.
+pub struct MentionsRemoved {
+    pub conversation_id: ConversationId,
+    pub users: Vec<UserId>,
+}
+
 /// An agent wants an e-mail to be sent once more to those who have not got it.
 pub struct MailRetried {
     pub conversation_id: ConversationId,

@@ -158,9 +158,12 @@ pub struct Content {
     pub withdrawal: Option<Withdrawal>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub guessed_charset: Option<String>,
-    /// The call in which it was left or said.
+    /// The call in which it was left or said, or that it reports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub call_id: Option<CallId>,
+    /// The result of the ticket of an agent's call to the customer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub call_result: Option<String>,
     /// A caller has entered it on the keypad.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_keyed: bool,

@@ -21,6 +21,8 @@ pub(crate) struct FileView {
     name: String,
     media_type: String,
     size: usize,
+    /// Only of a voicemail.
+    duration_s: Option<u32>,
     /// False while it is being fetched, and if that has failed.
     is_stored: bool,
     problem: Option<String>,
@@ -64,8 +66,10 @@ pub(crate) struct MessageView {
     withdrawal: Option<Withdrawal>,
     /// The character set in which desk has read an e-mail that declares none, or a wrong one.
     guessed_charset: Option<String>,
-    /// The call in which it was left or said.
+    /// The call in which it was left or said, or that it reports.
     call_id: Option<CallId>,
+    /// Only of the event that its author has called the customer: `answered`, `busy` or another result of a ticket.
+    call_result: Option<String>,
     /// The article that the bot has answered from.
     source: Option<Source>,
 }
@@ -86,6 +90,7 @@ impl From<Message> for MessageView {
             name: file.name,
             media_type: file.media_type,
             size: file.size,
+            duration_s: file.duration_s,
             problem: file.problem,
         });
         Self {
@@ -113,6 +118,7 @@ impl From<Message> for MessageView {
             withdrawal: content.withdrawal,
             guessed_charset: content.guessed_charset,
             call_id: content.call_id,
+            call_result: content.call_result,
             source: content.source,
         }
     }

@@ -7,6 +7,7 @@ mod address_change;
 mod api;
 pub mod attachments;
 pub mod call;
+mod call_back;
 pub mod change;
 pub mod channel;
 mod data;
@@ -20,6 +21,7 @@ pub mod mail;
 pub mod message;
 pub mod message_context;
 pub(crate) mod message_view;
+mod note;
 mod opt_out;
 pub mod outbound;
 mod owners;
@@ -81,6 +83,7 @@ pub fn register(app: &mut App) {
     app.routes(api::routes);
     mail::register(app);
     channel::register(app);
+    app.on(call_back::record);
     app.job::<outbound::SendMessage>();
     app.job::<outbound::ApplyReceipt>();
     app.job::<attachments::FetchAttachment>();
@@ -190,6 +193,9 @@ pub struct Details {
     preview: String,
     /// The start of the customer's first message.
     question: String,
+    /// The length of the last voicemail.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    voicemail_s: Option<u32>,
     is_unanswered: bool,
     /// What the channel needs to answer the last message, such as an e-mail's `References`.
     pub reply_context: String,

@@ -50,6 +50,8 @@ pub struct ConversationView {
     labels: Vec<String>,
     /// Since when the customer has waited for a person's reply.
     waiting_since: Option<Timestamp>,
+    /// `waiting_since` less the head start of its priority. The inbox sorts by it.
+    ranked_since: Option<i64>,
     due_at: Option<Timestamp>,
     /// The conversation that it continues, or that it has forwarded.
     linked_id: Option<ConversationId>,
@@ -62,6 +64,8 @@ pub struct ConversationView {
     question: String,
     /// Who has passed this open chat to its owner. Null once the owner has replied.
     transferred_by: Option<String>,
+    /// The length of the last voicemail.
+    voicemail_s: Option<u32>,
 }
 
 impl Conversation {
@@ -134,6 +138,7 @@ impl Conversation {
             priority: self.priority(),
             labels,
             waiting_since: self.waiting_since,
+            ranked_since: self.waiting_since.map(|_| self.rank()),
             due_at: self.due_at,
             linked_id: self.linked_id.clone(),
             is_forward: self.is_forward,
@@ -141,6 +146,7 @@ impl Conversation {
             awaited_case_id: self.awaited_case(),
             question: self.details.question.clone(),
             transferred_by: self.transferred_by().map(str::to_owned),
+            voicemail_s: self.details.voicemail_s,
         })
     }
 }

@@ -31,6 +31,7 @@ pub struct Voicemail {
 pub async fn add(desk: &Desk, db: &mut Db, contact: Contact, voicemail: Voicemail) -> Result<()> {
     let Voicemail { provider_id, call_id, number, queue, sound } = voicemail;
     let mut conversation = find_or_create(desk, db, contact, queue).await?;
+    conversation.details.voicemail_s = sound.duration_s;
     let content = Content { call_id: Some(call_id), ..Content::file("", sound) };
     let mut message = Message::new(Kind::Inbound, "", content);
     message.provider_id = Some(provider_id);

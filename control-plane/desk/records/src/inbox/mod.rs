@@ -39,6 +39,7 @@ pub(crate) fn register(app: &mut App) {
     app.on(unread::mark_answered);
     app.on(reminders::cancel_restored);
     app.on(notifications::handle_mentions);
+    app.on(notifications::remove_mentions);
     app.on(notifications::handle_new_owner);
     app.on(notifications::handle_snooze_end);
     app.on(notifications::handle_overdue);

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::filter::{IS_ADULT, sees_minors};
 use crate::conversations::events::{
-    DeliveryFailed, MessageSent, OwnerChanged, ResponseOverdue, SnoozeEnded,
+    DeliveryFailed, MentionsRemoved, MessageSent, OwnerChanged, ResponseOverdue, SnoozeEnded,
 };
 use crate::conversations::{BOT, Conversation, ROUTER};
 use crate::ids::{CallId, ConversationId};
@@ -207,6 +207,15 @@ pub(super) async fn handle_mentions(desk: &Desk, db: &mut Db, sent: &MessageSent
         let rule = format!("has {}, who may not read this conversation", user.name);
         ensure!(may_read(db, &user, &conversation).await?, invalid("mentions", rule));
         add(db, mentioned, Kind::Mention, id, Some(author)).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn remove_mentions(_: &Desk, db: &mut Db, event: &MentionsRemoved) -> Result<()> {
+    for user in &event.users {
+        let id = format!("{}.{user}.mention", event.conversation_id);
+        db.run("DELETE FROM notification WHERE id = $1", args![id]).await?;
+        db.signal("notification", user);
     }
     Ok(())
 }

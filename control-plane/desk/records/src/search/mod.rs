@@ -30,7 +30,7 @@ pub use self::indexer::index_queued;
 pub use self::kind::Kind;
 pub use self::memory::{count_in_memory, forget_deleted};
 pub use self::query::Excerpt;
-pub use self::queue::{mark_added, mark_created, mark_stale};
+pub use self::queue::{mark_added, mark_created, mark_shortened, mark_stale};
 pub use self::source::{Part, Row, Source, Text};
 pub use self::sweep::sweep;
 

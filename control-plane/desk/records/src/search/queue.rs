@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use desk_platform::store::{Db, args, label};
-use desk_platform::{Desk, MINUTE, Timestamp, new_id, now};
+use desk_platform::{Desk, MINUTE, Timestamp, journal, new_id, now};
 use serde::Deserialize;
 
 use super::bind_list;
@@ -36,6 +36,13 @@ async fn mark(db: &mut Db, kind: &str, id: &str, part: Option<&str>) -> Result<(
 /// Has all texts of a `conversation`, `contact`, `case` or `call` indexed again, or its words removed if it is gone.
 pub async fn mark_stale(db: &mut Db, kind: &str, id: &str) -> Result<()> {
     mark(db, kind, id, None).await
+}
+
+/// Does the same for a record that has lost a text through the journal. A restored index still has its words.
+pub async fn mark_shortened(db: &mut Db, kind: &str, id: &str) -> Result<()> {
+    let sql = "INSERT INTO search_queue (id, kind, record_id, queued_at) VALUES ($1, $2, $3, $4) \
+        ON CONFLICT DO NOTHING";
+    journal::run(db, sql, args![new_id(), kind, id, now()]).await.map(drop)
 }
 
 /// Has one new row of a [`super::Source`] indexed, such as a message, without reading the others.

@@ -7,7 +7,7 @@ mod search;
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
-use desk_platform::error::{check_text, invalid, not_found};
+use desk_platform::error::{check_text, forbidden, invalid, not_found};
 use desk_platform::events::publish;
 use desk_platform::http::{
     Api, Context, Done, Empty, Id, List, PAGE, Page, read_cursor, write_cursor,
@@ -15,17 +15,18 @@ use desk_platform::http::{
 use desk_platform::packs::Packs;
 use desk_platform::roles::Scope;
 use desk_platform::store::{Cell, Db, args, placeholders};
-use desk_platform::{App, Timestamp, new_id, now, redaction};
+use desk_platform::{App, Timestamp, journal, new_id, now, redaction};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::cases::{CaseSummary, summaries};
 use crate::confinement::Record;
 use crate::contacts::{Contact, Person};
+use crate::conversations::channel::CALL;
 use crate::conversations::view::{ConversationView, views};
 use crate::ids::{CallId, CaseId, ContactId, ConversationId};
 use crate::personal_data;
-use crate::search::mark_stale;
+use crate::search::{mark_shortened, mark_stale};
 
 const NOTE_CHARS_MAX: usize = 10_000;
 const NOTES_OF_CALL_MAX: i64 = 200;
@@ -43,6 +44,9 @@ pub struct Call {
     answered_at: Option<Timestamp>,
     ended_at: Option<Timestamp>,
     cause: Option<String>,
+    /// What became of an incoming call that has ended, where no ticket says it: `voicemail`, `forwarded`,
+    /// `closed`, `screened`, `bot`, `menu` or `failed`.
+    result: Option<String>,
     /// The result of STIR/SHAKEN, such as `TN-Validation-Passed-A`.
     verstat: Option<String>,
     /// `pass`, `tag`, `challenge`, `voicemail` or `reject`. Null if the call was not screened.
@@ -139,7 +143,31 @@ impl Entry {
     }
 }
 
-const CALLS: &str = "SELECT call.*, survey.score FROM call LEFT JOIN survey ON survey.id = call.id";
+/// Returns the SQL of the result of an incoming call that has ended without a ticket. `call` names its table.
+pub fn result_without_ticket(call: &str) -> String {
+    // The end of a call is reported in whole seconds at first, and by another clock.
+    let is_contained = format!(
+        "EXISTS (SELECT 1 FROM conversation WHERE contact_id = {call}.contact_id AND created_at >= {call}.started_at \
+         AND created_at < {call}.ended_at + 2000 AND kind = '{CALL}' AND queued_at IS NULL)"
+    );
+    format!(
+        "CASE WHEN cause = 'screened' OR outcome = 'screened' OR screening_action = 'voicemail' THEN 'screened' \
+         WHEN outcome = 'forwarded' THEN 'forwarded' WHEN {is_contained} THEN 'bot' \
+         WHEN outcome IN ('closed', 'voicemail') THEN outcome \
+         WHEN cause NOT IN ('caller_hung_up', 'callee_hung_up', 'caller_cancelled', 'rejected', 'transferred') \
+         THEN 'failed' ELSE 'menu' END"
+    )
+}
+
+fn select_calls() -> String {
+    format!(
+        "SELECT call.*, survey.score, CASE WHEN is_outbound <> 0 OR ended_at IS NULL THEN NULL \
+         WHEN NOT EXISTS (SELECT 1 FROM ticket WHERE call_id = call.id) THEN {} \
+         WHEN outcome IN ('forwarded', 'voicemail') THEN outcome END AS result \
+         FROM call LEFT JOIN survey ON survey.id = call.id",
+        result_without_ticket("call")
+    )
+}
 
 /// Adds the tickets and recordings of all calls with two queries.
 async fn add_details(db: &mut Db, calls: Vec<&mut Call>) -> Result<()> {
@@ -195,7 +223,8 @@ pub async fn page(
     let before = format!("(${}, ${})", args.len() + 1, args.len() + 2);
     args.extend(args![time, id]);
     let sql = format!(
-        "{CALLS} WHERE contact_id IN ({ids}) AND (started_at, call.id) < {before} AND {} ORDER BY started_at DESC, call.id DESC LIMIT {limit}",
+        "{} WHERE contact_id IN ({ids}) AND (started_at, call.id) < {before} AND {} ORDER BY started_at DESC, call.id DESC LIMIT {limit}",
+        select_calls(),
         Record::Call.condition(&cx.principal, "call")
     );
     let calls: Vec<Call> = db.all(&sql, args.clone()).await?;
@@ -220,7 +249,9 @@ pub async fn page(
     let notes = open_notes(cx, person, db.all(&sql, args).await?)?;
     let mut items: Vec<_> =
         calls.into_iter().map(Entry::Call).chain(notes.into_iter().map(Entry::Note)).collect();
-    items.extend(views(cx, db, &conversation_ids).await?.into_iter().map(Box::new).map(Entry::Conversation));
+    items.extend(
+        views(cx, db, &conversation_ids).await?.into_iter().map(Box::new).map(Entry::Conversation),
+    );
     items.extend(summaries(cx, db, &case_ids).await?.into_iter().map(Entry::Case));
     items.sort_by(|left, right| right.position().cmp(&left.position()));
     items.truncate(limit as usize);
@@ -288,6 +319,8 @@ fn routes(api: &mut Api) {
         list,
     );
     api.route("POST /v1/contacts/{id}/notes", Scope::Notes, "Add a note", add_note);
+    let summary = "Delete a note of a call or a contact";
+    api.route("DELETE /v1/notes/{id}", Scope::Notes, summary, delete_note);
     api.audited("call.open").route(
         "GET /v1/calls/{id}",
         Scope::Contacts,
@@ -305,7 +338,7 @@ async fn list(cx: Context, Page { id, cursor }: Page<ContactId>, _: Empty) -> Re
 async fn read_call(cx: Context, Id { id }: Id<CallId>, _: Empty) -> Result<CallWithNotes> {
     let mut db = cx.store.read().await?;
     let mut call: Call = db
-        .one(&format!("{CALLS} WHERE call.id = $1"), args![&id])
+        .one(&format!("{} WHERE call.id = $1", select_calls()), args![&id])
         .await?
         .ok_or_else(|| not_found("call"))?;
     Record::Call.check(&mut db, &cx.principal, &id).await?;
@@ -371,5 +404,28 @@ async fn add_note(cx: Context, Id { id }: Id<ContactId>, note: NewNote) -> Resul
     .await?;
     db.mark_changed(&person.root.id);
     cx.commit(db, "note.create", &person.root.id).await?;
+    Ok(Done { id })
+}
+
+async fn delete_note(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
+    let mut db = cx.store.write().await?;
+    let note: Option<Note> = db.one("SELECT * FROM entry WHERE id = $1", args![&id]).await?;
+    let Note { contact_id, call_id, author, .. } = note.ok_or_else(|| not_found("note"))?;
+    let person = Person::open(&mut db, &cx.principal, &contact_id).await?;
+    ensure!(
+        author == cx.principal.id || cx.principal.acts_for_others(),
+        forbidden("only its author or a supervisor can delete a note")
+    );
+    let contact = Contact::lock(&mut db, &contact_id).await?.ok_or_else(|| not_found("note"))?;
+    contact.check_no_hold()?;
+    person.root.check_no_hold()?;
+    journal::run(&mut db, "DELETE FROM entry WHERE id = $1", args![&id]).await?;
+    if let Some(call) = &call_id {
+        mark_shortened(&mut db, "call", call).await?;
+        db.mark_changed(call);
+    }
+    mark_shortened(&mut db, "contact", &contact_id).await?;
+    db.mark_changed(&person.root.id);
+    cx.commit(db, "note.delete", &person.root.id).await?;
     Ok(Done { id })
 }

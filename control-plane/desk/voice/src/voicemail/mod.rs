@@ -62,6 +62,7 @@ async fn store(
         None => default_queue(desk, &call_id).await?,
     };
     let mut sound = Attachment::new("voicemail.wav", "audio/wav", wav);
+    sound.duration_s = field("RecordingDuration").parse().ok();
     sound.store(desk).await?;
     let mut db = desk.store.write().await?;
     db.lock(&call_id).await?;

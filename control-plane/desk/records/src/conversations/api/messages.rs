@@ -57,6 +57,12 @@ pub(super) fn routes(api: &mut Api) {
         crate::conversations::withdrawal::withdraw,
     );
     api.route(
+        "DELETE /v1/messages/{id}",
+        Conversations,
+        "Delete a note of a conversation",
+        crate::conversations::note::delete,
+    );
+    api.route(
         "POST /v1/messages/{id}/translations",
         Conversations,
         "Add a translation to a message",

@@ -49,10 +49,11 @@ interface ComposerProps {
   agent?: Agent;
   item?: Item;
   hasTranscript?: boolean;
+  onDone?: () => void;
 }
 
 export function Composer(props: ComposerProps) {
-  const { contactId, callId, call, ticket, agent, item, hasTranscript } = props;
+  const { contactId, callId, call, ticket, agent, item, hasTranscript, onDone } = props;
   const subject = { contactId, callId, ticket: item?.ticket };
   const key = keyOf(subject);
   const { text = "", isOverdue } = useDraft(subject) ?? {};
@@ -123,7 +124,7 @@ export function Composer(props: ComposerProps) {
             icon="check"
             onClick={() => {
               save();
-              command(finishWrapUp(agent, item));
+              command(finishWrapUp(agent, item).then(onDone));
             }}
           >
             {t("Done")}

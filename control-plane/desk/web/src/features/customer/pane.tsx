@@ -17,6 +17,7 @@ import { t } from "../../platform/language";
 import { usePages } from "../../platform/list";
 import { Loaded } from "../../platform/page";
 import { useFallbackInterval } from "../../platform/polling";
+import { DeleteNoteButton } from "../../records/calls/note";
 import { CallerListing, screeningAction, screeningReasons } from "../../records/calls/screening";
 import { agentsOf, outcomesOf } from "../../records/calls/tickets";
 import { openCaseDialog, stateOfCase } from "../../records/cases/forms";
@@ -25,6 +26,7 @@ import { ContactDialog } from "../../records/contacts/list";
 import {
   type Conversation,
   customerName,
+  excerptOf,
   iconOf,
   isCall as isByPhone,
   mediumName,
@@ -276,17 +278,34 @@ export function Summary({ contact, note, conversation, isLead, children }: Summa
   );
 }
 
+function nameOfResult({ result }: Schemas["Call"]) {
+  const names: Record<string, string> = {
+    voicemail: t("Left a voicemail"),
+    forwarded: t("Forwarded to a number"),
+    closed: t("After hours"),
+    menu: t("Ended in the menu"),
+    bot: t("Only the bot"),
+    screened: t("Stopped by screening"),
+  };
+  return result && (names[result] ?? resultName(result));
+}
+
 function describeCall(call: Schemas["Call"], nameOf: (id: string | null) => string) {
   const ticket = call.tickets.findLast(({ kind }) => kind !== "consultation");
   if (!ticket && call.screening_reasons && call.screening_action !== "pass")
     return { tone: "warn", title: screeningAction(call), text: screeningReasons(call) };
-  if (!ticket)
-    return { tone: "", title: call.is_outbound ? t("Outgoing call") : t("Call"), text: call.app };
+  const length = call.ended_at && `${t("Duration")} ${duration(call.ended_at - call.started_at)}`;
+  const result = nameOfResult(call);
+  const tone = !result || call.result === "forwarded" || call.result === "bot" ? "" : "warn";
+  if (!ticket) {
+    const title = result || (call.is_outbound ? t("Outgoing call") : t("Call"));
+    return { tone, title, text: length || "" };
+  }
   if (!ticket.result) return { tone: "busy", title: t("Call in progress"), text: ticket.queue };
   if (ticket.result !== "answered")
     return {
-      tone: "warn",
-      title: resultName(ticket.result),
+      tone: result ? tone : "warn",
+      title: result || resultName(ticket.result),
       text: t("After {0} in the queue {1}", duration(ticket.wait_ms), ticket.queue),
     };
   const agents = agentsOf(call);
@@ -294,9 +313,10 @@ function describeCall(call: Schemas["Call"], nameOf: (id: string | null) => stri
     ? t("Call with you")
     : t("Call with {0}", agents.map(nameOf).join(", "));
   const parts = [
+    call.is_outbound && t("Outgoing call"),
     outcomesOf(call).join(", "),
     ticket.queue,
-    call.ended_at && `${t("Duration")} ${duration(call.ended_at - call.started_at)}`,
+    length,
     call.score && `${call.score}/5`,
   ];
   return { tone: "", title, text: parts.filter(Boolean).join(" · ") };
@@ -332,8 +352,9 @@ function describeEntry(entry: Schemas["Entry"], nameOf: (id: string | null) => s
         ...common,
         icon: iconOf(entry.medium),
         tone: entry.state === "closed" ? "" : "busy",
-        title: mediumName(entry),
-        text: entry.subject || entry.preview,
+        ...(entry.medium === "voicemail"
+          ? { title: excerptOf(entry, "preview"), text: entry.queue }
+          : { title: mediumName(entry), text: excerptOf(entry, "preview") }),
       };
   }
 }
@@ -360,6 +381,7 @@ export function Timeline({ id }: { id: string }) {
               <span class="medium">{title}</span>
             )}
             <time class="push small muted">{recently(at)}</time>
+            {entry.kind === "note" && <DeleteNoteButton note={entry} />}
           </div>
           <p class={`small secondary lines ${entry.kind === "note" ? "" : "clamp"}`}>{text}</p>
         </div>

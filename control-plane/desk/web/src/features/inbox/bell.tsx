@@ -17,7 +17,7 @@ import { Count } from "../../platform/navigation";
 import { Failure, Loaded, setTitle } from "../../platform/page";
 import { useAuthorNames } from "../../records/conversations/authors";
 import { useInboxChanges, useInboxCounts } from "../../records/conversations/live";
-import { customerName, mediumName } from "../../records/conversations/names";
+import { customerName, excerptOf, mediumName } from "../../records/conversations/names";
 import { chimeOnce } from "../../records/tickets/audio";
 import { notifyOnDesktop, wantsNotification } from "../../records/tickets/notifications";
 import { currentAgent, liveCallOf } from "../../records/tickets/phone";
@@ -70,7 +70,7 @@ function Entries() {
           {text}
           {found && (
             <p class="truncate small secondary">
-              <bdi>{customerName(found)}</bdi> · <bdi>{found.subject || found.question}</bdi>
+              <bdi>{customerName(found)}</bdi> · <bdi>{excerptOf(found, "question")}</bdi>
             </p>
           )}
         </div>

@@ -90,13 +90,20 @@ function Hints({ transcript, text, to }: { transcript: Transcript; text: string;
   ));
 }
 
-/** `number` is missing if it was withheld, or if this agent may not see it. */
-const CallBackNotice = ({ number }: { number: string | null }) => (
-  <div class="callout busy">
-    <p>{number ? t("Call the customer back:") : t("There is no number to call back.")}</p>
-    {number && <NumberLink number={number} />}
-  </div>
-);
+/** The address is missing if it was withheld, or if this agent may not see it. */
+function CallBackNotice({ transcript, changer }: Pick<ComposerProps, "transcript" | "changer">) {
+  const { conversation } = transcript;
+  const { address, state, waiting_since } = conversation;
+  const due = address ? t("Call the customer back:") : t("There is no number to call back.");
+  // Only the owner's call counts as the reply, so calling takes it as replying does.
+  const take = () => changer.apply(conversation, { agent: me.value?.user?.id });
+  return (
+    <div class={`callout ${waiting_since ? "busy" : "idle"}`}>
+      <p>{waiting_since ? due : t("No call-back is due.")}</p>
+      {address && <NumberLink number={address} onCall={state === "waiting" ? take : undefined} />}
+    </div>
+  );
+}
 
 function MacroNotice({ actions, onRemove }: { actions: Actions; onRemove: () => void }) {
   const summary = useActionsSummary()(actions);
@@ -241,7 +248,7 @@ export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
   const wanted = to ? language : (conversation.language ?? language);
   return (
     <div ref={root} class={`composer ${mode} ${isMail ? "letter" : ""}`}>
-      {!canReply && <CallBackNotice number={conversation.address} />}
+      {!canReply && <CallBackNotice transcript={transcript} changer={changer} />}
       <Modes
         mode={mode}
         reply={canReply && (conversation.is_forward ? t("Reply to the third party") : t("Reply"))}

@@ -10,8 +10,14 @@ import { t } from "../../platform/language";
 import { Menu, MenuItem } from "../../platform/menu";
 import { Loaded } from "../../platform/page";
 import { namesById, useLabels } from "../../records/conversations/labels";
-import { INBOX_INTERVAL, useColleaguesChanges, useCurrentRows, useInboxCounts } from "../../records/conversations/live";
+import {
+  INBOX_INTERVAL,
+  useColleaguesChanges,
+  useCurrentRows,
+  useInboxCounts,
+} from "../../records/conversations/live";
 import { CLOSE_REASONS, PRIORITIES } from "../../records/conversations/names";
+import { positionOf, usualOrder } from "../../records/conversations/order";
 import { canOwn, useTargets } from "../../records/tickets/targets";
 import { BulkBar } from "./bulk";
 import { useListed } from "./next";
@@ -92,8 +98,7 @@ function Filters({ view }: { view: View }) {
 }
 
 function OrderMenu({ view }: { view: View }) {
-  const usual = { mine: "due", mentions: "newest" }[view as string] ?? "waiting";
-  const [order, setOrder] = useParam("order", usual);
+  const [order, setOrder] = useParam("order", usualOrder(view));
   const orders: Record<string, string> = {
     due: t("Due first"),
     waiting: t("Longest wait"),
@@ -184,10 +189,14 @@ function Rows({ list, current, cursor, above = [] }: RowsProps) {
   const [showsMore, setShowsMore] = useState(false);
   const now = useNow();
   const hasHeadings = params.order !== "newest" && ["mine", "unassigned", "all"].includes(view);
+  const position = (row: Row) => positionOf(row.conversation, view, params.order || undefined);
   const rows = (query.data?.items ?? [])
     .map(upToDate)
-    .filter(({ conversation }) => !above.some((row) => row.conversation.id === conversation.id));
-  const groups = hasHeadings ? [true, false].map((owed) => rows.filter((row) => isOwed(row, view) === owed)) : [rows];
+    .filter(({ conversation }) => !above.some((row) => row.conversation.id === conversation.id))
+    .sort((left, right) => position(left) - position(right));
+  const groups = hasHeadings
+    ? [true, false].map((owed) => rows.filter((row) => isOwed(row, view) === owed))
+    : [rows];
   useListed(
     cursor ?? "",
     groups.flat().map((row) => row.conversation),

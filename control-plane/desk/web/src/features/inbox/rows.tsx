@@ -14,6 +14,7 @@ import { useLabels } from "../../records/conversations/labels";
 import {
   type Conversation,
   customerName,
+  excerptOf,
   iconOf,
   mediumName,
   ownerOf,
@@ -157,7 +158,7 @@ interface ConversationRowProps {
 
 export function ConversationRow({ row, href, isCurrent, now }: ConversationRowProps) {
   const { conversation, unread } = row;
-  const { id, state, status, subject, preview, waiting_since } = conversation;
+  const { id, state, status, waiting_since } = conversation;
   const nameOf = useAuthorNames();
   const hasDraft = useHasDraft(id) ?? row.has_draft;
   const agent = state === "closed" ? conversation.agent : ownerOf(conversation);
@@ -181,7 +182,7 @@ export function ConversationRow({ row, href, isCurrent, now }: ConversationRowPr
     >
       <div class="row">
         <p class="truncate" dir="auto">
-          {subject || preview}
+          {excerptOf(conversation, "preview")}
         </p>
         {row.is_mentioned && !unread && <span class="count new">@</span>}
         <Count unread={unread} />

@@ -4,7 +4,13 @@ import { LIVE } from "ui/query";
 import type { WaitingTicket } from "voxmesh";
 import { can, type Schemas, useLatestQuery } from "../../platform/api";
 import { callerName } from "../../platform/format";
-import { customerName, iconOf, isCall, mediumName } from "../../records/conversations/names";
+import {
+  customerName,
+  excerptOf,
+  iconOf,
+  isCall,
+  mediumName,
+} from "../../records/conversations/names";
 import { contactOf, customerOf } from "../../records/tickets/items";
 import { t } from "../settings/language";
 import type { Line } from "./lines";
@@ -38,6 +44,11 @@ function describeCall({ kind, outbound, to }: WaitingTicket, earlierCalls = 0) {
   if (kind === "consultation") return t("Consulting");
   if (earlierCalls > 0) return t("Call no. {0} in 24 hours", earlierCalls + 1);
   return to && !outbound ? t("Called {0}", to) : undefined;
+}
+
+function describeConversation(conversation: Schemas["ConversationView"]) {
+  const text = excerptOf(conversation, "question");
+  return text && text === conversation.question ? `“${text}”` : text;
 }
 
 interface Sources {
@@ -81,7 +92,7 @@ export function useCustomers({ calls, lines, queues, queue, now }: Sources): Cus
     medium: mediumName(conversation),
     name: customerName(conversation),
     href: url`/conversations/${conversation.id}`,
-    about: conversation.subject || (conversation.question && `“${conversation.question}”`),
+    about: describeConversation(conversation),
     queue: conversation.queue,
     language: null,
     since: conversation.waiting_since ?? conversation.updated_at,

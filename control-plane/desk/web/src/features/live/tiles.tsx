@@ -17,7 +17,7 @@ export const GROUPS: Record<Group, { title: string; icon: IconName; report: stri
   chat: { title: t("Web chat"), icon: "chat", report: "chat&by=channel" },
   messenger: { title: t("Messengers"), icon: "sms", report: "chat&by=channel" },
   email: { title: t("E-mail"), icon: "mail", report: "email" },
-  voicemail: { title: t("Voicemail"), icon: "record", report: "chat&by=channel" },
+  voicemail: { title: t("Voicemail"), icon: "voicemail", report: "chat&by=channel" },
 };
 
 export const reportOf = (group: Group, queue: string) =>

@@ -9,7 +9,7 @@ import { Boundary } from "../../platform/boundary";
 import { duration, languageName } from "../../platform/format";
 import { t } from "../../platform/language";
 import { setTitle } from "../../platform/page";
-import { customerName, iconOf, mediumName } from "../../records/conversations/names";
+import { customerName, excerptOf, iconOf, mediumName } from "../../records/conversations/names";
 import {
   campaignOf,
   conversationOf,
@@ -120,7 +120,11 @@ function ConversationOffer(props: OfferProps) {
       <Summary
         {...props}
         title={found ? t("New conversation with {0}", customerName(found)) : t("New conversation")}
-        details={found ? [found.subject || found.question, mediumName(found)] : []}
+        details={
+          found
+            ? [excerptOf(found, "question"), found.medium !== "voicemail" && mediumName(found)]
+            : []
+        }
       />
     </Banner>
   );

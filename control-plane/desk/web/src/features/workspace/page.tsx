@@ -2,6 +2,7 @@
 import { useRef } from "preact/hooks";
 import { Badge, Button, Empty, useStore } from "ui";
 import { SLOW } from "ui/query";
+import { navigate } from "ui/router";
 import type { Agent, Item } from "voxmesh";
 import { useQuery } from "../../platform/api";
 import { callerName, contactName } from "../../platform/format";
@@ -32,6 +33,7 @@ import { PreviewBar, preview } from "../campaigns/preview";
 import { Composer, editableTicket } from "../customer/notes";
 import { CustomerPane } from "../customer/pane";
 import { Assist, PhraseAlerts, useAssistance } from "../knowledge/assist";
+import { useOwnVoicemail, VoicemailNotice } from "./call-back";
 import { Parties } from "./parties";
 import { TestCallOffer } from "./test-call";
 
@@ -106,6 +108,7 @@ export function CallPanes() {
   const said = transcript?.utterances.filter(({ status }) => status === "final").length ?? 0;
   const hasTranscript = transcript && transcript.state !== "none";
   const assistance = useAssistance(hasTranscript ? id : undefined, said);
+  const voicemail = useOwnVoicemail(shown?.kind === "outbound" ? contactId : undefined);
   const isOver = !item || item.state === "wrap_up";
   const isAvailable = agent?.state?.status === "available";
   const idleTitle = direct ? t("Call with {0}", direct.peer) : t("Workspace");
@@ -142,6 +145,7 @@ export function CallPanes() {
             <CallLog {...call.data} item={item} transcript={transcript} customer={name} />
             <div class="alerts">
               {!isOver && <TriggerAlert transcript={transcript} />}
+              {voicemail && <VoicemailNotice href={voicemail} />}
               <PhraseAlerts assistance={assistance} isOver={isOver && said > 0} />
             </div>
             <Composer
@@ -157,6 +161,7 @@ export function CallPanes() {
               agent={agent}
               item={item}
               hasTranscript={said > 0}
+              onDone={() => voicemail && navigate(voicemail)}
             />
           </>
         ) : direct ? (

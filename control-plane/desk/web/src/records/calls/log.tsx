@@ -12,6 +12,7 @@ import { Failure } from "../../platform/page";
 import { useFallbackInterval } from "../../platform/polling";
 import { routeOutput } from "../tickets/audio";
 import { campaignOf, isDialling, startOf } from "../tickets/items";
+import { DeleteNoteButton } from "./note";
 import { ScreeningNotice, verification } from "./screening";
 import { findLine, foundWords } from "./search";
 import { agentsOf, outcomesOf, partsOf, waitOf } from "./tickets";
@@ -240,6 +241,7 @@ export function CallLog({
           <div class="row">
             <b>{nameOf(note.author)}</b>
             <time class="small muted">{clock(note.created_at)}</time>
+            <DeleteNoteButton note={note} />
           </div>
           <p class="lines">{note.text}</p>
         </div>

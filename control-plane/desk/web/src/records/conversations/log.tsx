@@ -5,7 +5,7 @@ import { ONCE } from "ui/query";
 import { type Schemas, useQuery } from "../../platform/api";
 import { shows } from "../../platform/changes";
 import { useFollow } from "../../platform/follow";
-import { moment, nearMoment } from "../../platform/format";
+import { moment, nearMoment, resultName } from "../../platform/format";
 import { t } from "../../platform/language";
 import { useAuthorNames } from "./authors";
 import { textOf } from "./context";
@@ -108,6 +108,19 @@ function describeEvent({ event, text, author }: Message, nameOf: NameOf) {
   return [event && texts[event], ...details].join("\n");
 }
 
+function CallBack({ message }: { message: Message }) {
+  const { author, call_id, call_result, at } = message;
+  const name = useAuthorNames()(author);
+  return (
+    <li class="system small muted" title={moment(at)}>
+      <Icon name="phone" kind="small" />
+      <a href={url`/calls/${call_id ?? ""}`}>
+        {t("{0} called the customer: {1}", name, resultName(call_result))}
+      </a>
+    </li>
+  );
+}
+
 function Event({ message }: { message: Message }) {
   const nameOf = useAuthorNames();
   const { activity } = message;
@@ -198,6 +211,7 @@ function Messages({ transcript, from, onForward, isLatest }: LogProps & { isLate
       {group(messages).map((members) => {
         const [message] = members;
         if (isChange(message)) return <Changes key={message.id} messages={members} />;
+        if (message.call_result) return <CallBack key={message.id} message={message} />;
         if (message.kind === "event") return <Event key={message.id} message={message} />;
         return (
           <Turn

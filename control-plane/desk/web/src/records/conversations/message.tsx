@@ -4,10 +4,11 @@ import { Button, Icon, url } from "ui";
 import { useAction } from "ui/query";
 import { can, me, refreshRecord, request, type Schemas, useUserNames } from "../../platform/api";
 import { openConfirmation } from "../../platform/form";
-import { initials, languageName, moment, nearMoment } from "../../platform/format";
+import { duration, initials, languageName, moment, nearMoment } from "../../platform/format";
 import { language, locale, t } from "../../platform/language";
 import { Linked } from "../../platform/linked";
 import { Failure } from "../../platform/page";
+import { DeleteNoteButton } from "../calls/note";
 import { useAuthorNames } from "./authors";
 import { Contexts } from "./context";
 import { Deliveries, hasMailProblem, MessageStatus, maySendAgain } from "./deliveries";
@@ -31,9 +32,17 @@ function File({ file, href }: { file: Schemas["FileView"]; href: string }) {
         <bdi>{file.name}</bdi>: {file.problem ?? t("Loading")}
       </span>
     );
+  // Each download adds a row to the audit log, so the player learns the length only when it plays.
   if (file.media_type.startsWith("audio/"))
-    // biome-ignore lint/a11y/useMediaCaption: there is no transcript
-    return <audio src={href} controls preload="none" aria-label={file.name} />;
+    return (
+      <>
+        {/* biome-ignore lint/a11y/useMediaCaption: there is no transcript */}
+        <audio src={href} controls preload="none" aria-label={file.name} />
+        {Boolean(file.duration_s) && (
+          <span class="small muted num">{duration((file.duration_s ?? 0) * 1000)}</span>
+        )}
+      </>
+    );
   return file.media_type.startsWith("image/") ? (
     <a href={href} download={file.name}>
       <img src={href} alt={file.name} loading="lazy" />
@@ -169,7 +178,9 @@ export function Turn(props: TurnProps) {
   const { message, conversation, from, isRecent, startsFolded, onForward } = props;
   const { id, kind, status, problem, original } = message;
   const { name, avatar } = useAuthor(message, conversation);
-  const [isFolded, setFolded] = useState(startsFolded && !problem && !hasMailProblem(message) && status !== "unknown");
+  const [isFolded, setFolded] = useState(
+    startsFolded && !problem && !hasMailProblem(message) && status !== "unknown",
+  );
   const action = useAction();
   const [showsHtml, setShowsHtml] = useState(false);
   const isCustomer = kind === "inbound";
@@ -224,9 +235,12 @@ export function Turn(props: TurnProps) {
               {t("Edited")}
             </span>
           )}
-          <span class="push small muted"><MessageStatus message={message} /></span>
+          <span class="push small muted">
+            <MessageStatus message={message} />
+          </span>
           {time}
           <WithdrawButton message={message} conversation={conversation} />
+          {kind === "note" && !message.withdrawal && <DeleteNoteButton note={message} isMessage />}
           {onForward && kind !== "note" && !message.is_deleted && (
             <Button
               kind="quiet square forward"

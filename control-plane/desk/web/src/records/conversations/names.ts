@@ -1,6 +1,6 @@
 import type { IconName, State } from "ui";
 import type { Schemas } from "../../platform/api";
-import { nearMoment } from "../../platform/format";
+import { duration, nearMoment } from "../../platform/format";
 import { t } from "../../platform/language";
 
 export type Conversation = Schemas["ConversationView"];
@@ -12,7 +12,8 @@ export const isCall = (medium: string) => medium === "voicemail" || medium === "
 
 export function iconOf(medium = ""): IconName {
   if (medium === "email") return "mail";
-  if (isCall(medium)) return "phone";
+  if (medium === "voicemail") return "voicemail";
+  if (medium === "call") return "phone";
   if (medium === "whatsapp") return "whatsapp";
   return isSms(medium) ? "sms" : "chat";
 }
@@ -27,6 +28,13 @@ export const customerName = ({ name, contact_id, is_forward, address }: Conversa
 
 export const titleOf = (conversation: Conversation) =>
   `#${conversation.number ?? ""} ${conversation.subject || customerName(conversation)}`;
+
+/** Returns what stands for a conversation in a list. That of a voicemail would be a file's name. */
+export function excerptOf(conversation: Conversation, part: "question" | "preview") {
+  const { medium, subject, voicemail_s } = conversation;
+  if (medium !== "voicemail") return subject || conversation[part];
+  return voicemail_s ? `${t("Voicemail")} ${duration(voicemail_s * 1000)}` : t("Voicemail");
+}
 
 export const CLOSE_REASONS = { spam: t("Spam"), duplicate: t("Duplicate") };
 

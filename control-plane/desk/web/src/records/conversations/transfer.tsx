@@ -6,7 +6,7 @@ import { refreshOperations, request, useQuery } from "../../platform/api";
 import { t } from "../../platform/language";
 import { useAuthorNames } from "./authors";
 import { useInboxCounts } from "./live";
-import { customerName, iconOf } from "./names";
+import { customerName, excerptOf, iconOf } from "./names";
 
 /** Shows the newest one whose notification is unread. The bell plays the sound. */
 export function TransferBanner() {
@@ -38,7 +38,7 @@ export function TransferBanner() {
       <p class="truncate" role="alert">
         <b>{t("{0} transferred {1} to you", nameOf(chat.transferred_by), customerName(chat))}</b>
       </p>
-      <bdi class="truncate secondary details-of-offer">{chat.preview}</bdi>
+      <bdi class="truncate secondary details-of-offer">{excerptOf(chat, "preview")}</bdi>
       <div class="row push">
         <Button kind="large" onClick={() => dismiss(chats)}>
           {t("Close")}

@@ -311,6 +311,7 @@ export const catalogue: Catalogue = {
   "Delete history": "حذف السجل",
   "Delete the report {0} for all supervisors?": "هل تريد حذف التقرير {0} لدى جميع المشرفين؟",
   "Delete the view {0}? Its conversations stay.": "هل تريد حذف طريقة العرض {0}؟ ستبقى محادثاتها.",
+  "Delete this note": "حذف هذه الملاحظة",
   Deleted: "تم الحذف",
   Delivered: "تم التسليم",
   "Desk does not know this call yet. The note is kept.":
@@ -512,6 +513,7 @@ export const catalogue: Catalogue = {
   "It has a draft, which customers do not see yet.": "لها مسودة لا يراها العملاء بعد.",
   "It has changed since, and stays as it is.": "تغيّرت منذ ذلك الحين، وستبقى كما هي.",
   "It is being sent to {0}.": "جارٍ الإرسال إلى {0}.",
+  "It is deleted for everybody, and cannot be restored.": "تُحذف للجميع ولا يمكن استعادتها.",
   "It is sent in {0}.": "لغة الإرسال: {0}.",
   "It keeps its owner, and returns at once if the customer writes.":
     "تبقى لدى مسؤولها، وتعود فورًا إذا كتب العميل.",
@@ -559,6 +561,7 @@ export const catalogue: Catalogue = {
   "Leave these rows out, although campaigns may then call their numbers":
     "استبعاد هذه الصفوف، مع أن الحملات قد تتصل بأرقامها عندئذ",
   "Leave these rows out, and import the others": "استبعاد هذه الصفوف واستيراد البقية",
+  "Left a voicemail": "ترك رسالة صوتية",
   "Left the queue": "غادر قائمة الانتظار",
   "Legal hold": "حجز قانوني",
   "Let through": "سُمح بمرورها",
@@ -686,6 +689,7 @@ export const catalogue: Catalogue = {
   "No answer": "لا رد",
   "No application node is running.": "لا تعمل أي عقدة تطبيق.",
   "No call has ended in this period": "لم تنتهِ أي مكالمة في هذه الفترة",
+  "No call-back is due.": "لا توجد معاودة اتصال مستحقة.",
   "No calls to {0}": "لا يمكن الاتصال بـ {0}",
   "No capacity": "لا توجد سعة",
   "No change": "بلا تغيير",
@@ -1251,6 +1255,8 @@ export const catalogue: Catalogue = {
   "This caller is no longer waiting.": "لم يعد هذا المتصل ينتظر.",
   "This contact has a legal hold.": "جهة الاتصال هذه تحت حجز قانوني.",
   "This could not be loaded": "تعذّر التحميل",
+  "This customer's message is still open. Resolve it after the call.":
+    "رسالة هذا العميل ما زالت مفتوحة. قم بحلها بعد المكالمة.",
   "This deletes one translation.": "سيؤدي هذا إلى حذف ترجمة واحدة.",
   "This deletes the article in all languages.": "سيؤدي هذا إلى حذف المقالة بكل اللغات.",
   "This deletes the data, messages, cases, notes and recordings of {0}, and cannot be undone.":
@@ -1425,6 +1431,7 @@ export const catalogue: Catalogue = {
   "{0} articles were created and {1} updated.": "المقالات المنشأة: {0}، والمحدّثة: {1}.",
   "{0} assigned {1} to you.": "أسند {0} إليك {1}.",
   "{0} belongs to a person who has refused calls.": "{0} يخص شخصًا رفض المكالمات.",
+  "{0} called the customer: {1}": "اتصل {0} بالعميل: {1}",
   "{0} called, and talked for {1}.": "اتصل {0} وتحدث لمدة {1}.",
   "{0} contacts were created and {1} updated.": "جهات الاتصال المنشأة: {0}، والمحدّثة: {1}.",
   "{0} conversations": "المحادثات: {0}",

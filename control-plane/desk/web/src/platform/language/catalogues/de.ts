@@ -320,6 +320,7 @@ export const catalogue: Catalogue = {
   "Delete the report {0} for all supervisors?": "Den Bericht {0} für alle Supervisoren löschen?",
   "Delete the view {0}? Its conversations stay.":
     "Ansicht {0} löschen? Ihre Konversationen bleiben erhalten.",
+  "Delete this note": "Diese Notiz löschen",
   Deleted: "Gelöscht",
   Delivered: "Zugestellt",
   "Desk does not know this call yet. The note is kept.":
@@ -526,6 +527,8 @@ export const catalogue: Catalogue = {
   "It has changed since, and stays as it is.":
     "Sie wurde seitdem geändert und bleibt, wie sie ist.",
   "It is being sent to {0}.": "Wird an {0} gesendet.",
+  "It is deleted for everybody, and cannot be restored.":
+    "Sie wird für alle gelöscht und lässt sich nicht wiederherstellen.",
   "It is sent in {0}.": "Wird auf {0} gesendet.",
   "It keeps its owner, and returns at once if the customer writes.":
     "Sie behält ihren Bearbeiter und kehrt sofort zurück, wenn der Kunde schreibt.",
@@ -577,6 +580,7 @@ export const catalogue: Catalogue = {
     "Diese Zeilen auslassen, obwohl Kampagnen ihre Nummern dann anrufen dürfen",
   "Leave these rows out, and import the others":
     "Diese Zeilen auslassen und die übrigen importieren",
+  "Left a voicemail": "Voicemail hinterlassen",
   "Left the queue": "Warteschlange verlassen",
   "Legal hold": "Löschsperre",
   "Let through": "Durchgelassen",
@@ -705,6 +709,7 @@ export const catalogue: Catalogue = {
   "No answer": "Keine Antwort",
   "No application node is running.": "Es läuft kein Anwendungsknoten.",
   "No call has ended in this period": "In diesem Zeitraum endete kein Anruf",
+  "No call-back is due.": "Es ist kein Rückruf fällig.",
   "No calls to {0}": "Keine Anrufe an {0}",
   "No capacity": "Keine Kapazität",
   "No change": "Keine Änderung",
@@ -1286,6 +1291,8 @@ export const catalogue: Catalogue = {
   "This caller is no longer waiting.": "Dieser Anrufer wartet nicht mehr.",
   "This contact has a legal hold.": "Für diesen Kontakt gilt eine Löschsperre.",
   "This could not be loaded": "Dies konnte nicht geladen werden",
+  "This customer's message is still open. Resolve it after the call.":
+    "Die Nachricht dieses Kunden ist noch offen. Lösen Sie sie nach dem Anruf.",
   "This deletes one translation.": "Dies löscht eine Übersetzung.",
   "This deletes the article in all languages.": "Dies löscht den Artikel in allen Sprachen.",
   "This deletes the data, messages, cases, notes and recordings of {0}, and cannot be undone.":
@@ -1470,6 +1477,7 @@ export const catalogue: Catalogue = {
   "{0} assigned {1} to you.": "{0} hat Ihnen {1} zugewiesen.",
   "{0} belongs to a person who has refused calls.":
     "{0} gehört einer Person, die Anrufen widersprochen hat.",
+  "{0} called the customer: {1}": "{0} rief den Kunden an: {1}",
   "{0} called, and talked for {1}.": "{0} rief an und sprach {1}.",
   "{0} contacts were created and {1} updated.":
     "{0} {0, plural, one {Kontakt} other {Kontakte}} erstellt und {1} aktualisiert.",

@@ -316,6 +316,7 @@ export const catalogue: Catalogue = {
     "¿Eliminar el informe {0} para todos los supervisores?",
   "Delete the view {0}? Its conversations stay.":
     "¿Eliminar la vista {0}? Sus conversaciones se conservan.",
+  "Delete this note": "Eliminar esta nota",
   Deleted: "Eliminado",
   Delivered: "Entregado",
   "Desk does not know this call yet. The note is kept.":
@@ -520,6 +521,8 @@ export const catalogue: Catalogue = {
     "Tiene un borrador que los clientes aún no ven.",
   "It has changed since, and stays as it is.": "Ha cambiado desde entonces y se queda como está.",
   "It is being sent to {0}.": "Se está enviando a {0}.",
+  "It is deleted for everybody, and cannot be restored.":
+    "Se elimina para todos y no se puede recuperar.",
   "It is sent in {0}.": "Se envía en {0}.",
   "It keeps its owner, and returns at once if the customer writes.":
     "Conserva su responsable y vuelve en cuanto el cliente escribe.",
@@ -569,6 +572,7 @@ export const catalogue: Catalogue = {
   "Leave these rows out, although campaigns may then call their numbers":
     "Omitir estas filas, aunque las campañas podrán llamar a sus números",
   "Leave these rows out, and import the others": "Omitir estas filas e importar las demás",
+  "Left a voicemail": "Dejó un mensaje de voz",
   "Left the queue": "Salió de la cola",
   "Legal hold": "Retención legal",
   "Let through": "Admitida",
@@ -697,6 +701,7 @@ export const catalogue: Catalogue = {
   "No answer": "Sin respuesta",
   "No application node is running.": "No hay ningún nodo de aplicaciones en marcha.",
   "No call has ended in this period": "Ninguna llamada terminó en este periodo",
+  "No call-back is due.": "No hay que devolver ninguna llamada.",
   "No calls to {0}": "Sin llamadas al {0}",
   "No capacity": "Sin capacidad",
   "No change": "Sin cambios",
@@ -1275,6 +1280,8 @@ export const catalogue: Catalogue = {
   "This caller is no longer waiting.": "Esta persona ya no está esperando.",
   "This contact has a legal hold.": "Este contacto tiene una retención legal.",
   "This could not be loaded": "No se pudo cargar",
+  "This customer's message is still open. Resolve it after the call.":
+    "El mensaje de este cliente sigue abierto. Resuélvalo después de la llamada.",
   "This deletes one translation.": "Esto borra una traducción.",
   "This deletes the article in all languages.": "Esto borra el artículo en todos los idiomas.",
   "This deletes the data, messages, cases, notes and recordings of {0}, and cannot be undone.":
@@ -1455,6 +1462,7 @@ export const catalogue: Catalogue = {
   "{0} assigned {1} to you.": "{0} le asignó {1}.",
   "{0} belongs to a person who has refused calls.":
     "{0} pertenece a una persona que ha rechazado las llamadas.",
+  "{0} called the customer: {1}": "{0} llamó al cliente: {1}",
   "{0} called, and talked for {1}.": "{0} llamó y habló durante {1}.",
   "{0} contacts were created and {1} updated.":
     "Se {0, plural, one {creó} many {crearon} other {crearon}} {0} {0, plural, one {contacto} many {contactos} other {contactos}} y se {1, plural, one {actualizó} many {actualizaron} other {actualizaron}} {1}.",

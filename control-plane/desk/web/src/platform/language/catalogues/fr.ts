@@ -319,6 +319,7 @@ export const catalogue: Catalogue = {
     "Supprimer le rapport {0} pour tous les superviseurs ?",
   "Delete the view {0}? Its conversations stay.":
     "Supprimer la vue {0} ? Ses conversations sont conservées.",
+  "Delete this note": "Supprimer cette note",
   Deleted: "Supprimé",
   Delivered: "Remis",
   "Desk does not know this call yet. The note is kept.":
@@ -523,6 +524,8 @@ export const catalogue: Catalogue = {
     "Il a un brouillon, que les clients ne voient pas encore.",
   "It has changed since, and stays as it is.": "Elle a changé depuis et reste telle quelle.",
   "It is being sent to {0}.": "Envoi en cours à {0}.",
+  "It is deleted for everybody, and cannot be restored.":
+    "Elle est supprimée pour tout le monde et ne peut pas être restaurée.",
   "It is sent in {0}.": "Envoi en {0}.",
   "It keeps its owner, and returns at once if the customer writes.":
     "Elle garde son responsable et revient dès que le client écrit.",
@@ -574,6 +577,7 @@ export const catalogue: Catalogue = {
   "Leave these rows out, although campaigns may then call their numbers":
     "Ignorer ces lignes, même si les campagnes pourront alors appeler leurs numéros",
   "Leave these rows out, and import the others": "Ignorer ces lignes et importer les autres",
+  "Left a voicemail": "A laissé un message vocal",
   "Left the queue": "A quitté la file",
   "Legal hold": "Gel juridique",
   "Let through": "Admis",
@@ -703,6 +707,7 @@ export const catalogue: Catalogue = {
   "No answer": "Pas de réponse",
   "No application node is running.": "Aucun nœud applicatif n’est en service.",
   "No call has ended in this period": "Aucun appel terminé sur cette période",
+  "No call-back is due.": "Aucun rappel n’est attendu.",
   "No calls to {0}": "Pas d’appels vers le {0}",
   "No capacity": "Pas de capacité",
   "No change": "Aucun changement",
@@ -1281,6 +1286,8 @@ export const catalogue: Catalogue = {
   "This caller is no longer waiting.": "Cet appelant n’attend plus.",
   "This contact has a legal hold.": "Ce contact fait l’objet d’un gel juridique.",
   "This could not be loaded": "Chargement impossible",
+  "This customer's message is still open. Resolve it after the call.":
+    "Le message de ce client est encore ouvert. Résolvez-le après l’appel.",
   "This deletes one translation.": "Cela supprime une traduction.",
   "This deletes the article in all languages.": "Cela supprime l’article dans toutes les langues.",
   "This deletes the data, messages, cases, notes and recordings of {0}, and cannot be undone.":
@@ -1463,6 +1470,7 @@ export const catalogue: Catalogue = {
   "{0} assigned {1} to you.": "{0} vous a attribué {1}.",
   "{0} belongs to a person who has refused calls.":
     "{0} appartient à une personne qui a refusé les appels.",
+  "{0} called the customer: {1}": "{0} a appelé le client : {1}",
   "{0} called, and talked for {1}.": "{0} a appelé et a parlé pendant {1}.",
   "{0} contacts were created and {1} updated.": "Contacts créés : {0}. Mis à jour : {1}.",
   "{0} conversations":

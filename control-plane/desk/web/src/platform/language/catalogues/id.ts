@@ -314,6 +314,7 @@ export const catalogue: Catalogue = {
   "Delete history": "Hapus riwayat",
   "Delete the report {0} for all supervisors?": "Hapus laporan {0} untuk semua supervisor?",
   "Delete the view {0}? Its conversations stay.": "Hapus tampilan {0}? Percakapannya tetap ada.",
+  "Delete this note": "Hapus catatan ini",
   Deleted: "Dihapus",
   Delivered: "Tersampaikan",
   "Desk does not know this call yet. The note is kept.":
@@ -517,6 +518,8 @@ export const catalogue: Catalogue = {
   "It has a draft, which customers do not see yet.": "Ada draf yang belum terlihat oleh pelanggan.",
   "It has changed since, and stays as it is.": "Sudah berubah sejak itu, jadi dibiarkan.",
   "It is being sent to {0}.": "Sedang dikirim ke {0}.",
+  "It is deleted for everybody, and cannot be restored.":
+    "Catatan dihapus untuk semua orang dan tidak dapat dipulihkan.",
   "It is sent in {0}.": "Dikirim dalam bahasa {0}.",
   "It keeps its owner, and returns at once if the customer writes.":
     "Pemiliknya tetap, dan percakapan langsung kembali jika pelanggan mengirim pesan.",
@@ -566,6 +569,7 @@ export const catalogue: Catalogue = {
   "Leave these rows out, although campaigns may then call their numbers":
     "Lewati baris ini, meskipun kampanye jadi dapat menelepon nomornya",
   "Leave these rows out, and import the others": "Lewati baris ini, dan impor sisanya",
+  "Left a voicemail": "Meninggalkan pesan suara",
   "Left the queue": "Keluar dari antrean",
   "Legal hold": "Retensi hukum",
   "Let through": "Diloloskan",
@@ -694,6 +698,7 @@ export const catalogue: Catalogue = {
   "No answer": "Tidak ada jawaban",
   "No application node is running.": "Tidak ada node aplikasi yang berjalan.",
   "No call has ended in this period": "Tidak ada panggilan yang berakhir pada periode ini",
+  "No call-back is due.": "Tidak perlu panggilan balik.",
   "No calls to {0}": "Tidak dapat menelepon {0}",
   "No capacity": "Kapasitas penuh",
   "No change": "Tidak berubah",
@@ -1267,6 +1272,8 @@ export const catalogue: Catalogue = {
   "This caller is no longer waiting.": "Penelepon ini tidak lagi menunggu.",
   "This contact has a legal hold.": "Kontak ini dalam retensi hukum.",
   "This could not be loaded": "Tidak dapat dimuat",
+  "This customer's message is still open. Resolve it after the call.":
+    "Pesan pelanggan ini masih terbuka. Selesaikan setelah panggilan.",
   "This deletes one translation.": "Ini menghapus satu terjemahan.",
   "This deletes the article in all languages.": "Ini menghapus artikel dalam semua bahasa.",
   "This deletes the data, messages, cases, notes and recordings of {0}, and cannot be undone.":
@@ -1447,6 +1454,7 @@ export const catalogue: Catalogue = {
   "{0} articles were created and {1} updated.": "{0} artikel dibuat dan {1} diperbarui.",
   "{0} assigned {1} to you.": "{0} menugaskan {1} kepada Anda.",
   "{0} belongs to a person who has refused calls.": "{0} milik orang yang menolak ditelepon.",
+  "{0} called the customer: {1}": "{0} menelepon pelanggan: {1}",
   "{0} called, and talked for {1}.": "{0} menelepon dan berbicara selama {1}.",
   "{0} contacts were created and {1} updated.": "{0} kontak dibuat dan {1} diperbarui.",
   "{0} conversations": "{0} percakapan",

@@ -312,6 +312,7 @@ export const catalogue: Catalogue = {
   "Delete the report {0} for all supervisors?":
     "レポート{0}をすべてのスーパーバイザーから削除しますか？",
   "Delete the view {0}? Its conversations stay.": "ビュー{0}を削除しますか？会話は残ります。",
+  "Delete this note": "このメモを削除",
   Deleted: "削除済み",
   Delivered: "配信済み",
   "Desk does not know this call yet. The note is kept.":
@@ -514,6 +515,7 @@ export const catalogue: Catalogue = {
   "It has a draft, which customers do not see yet.": "顧客にはまだ表示されない下書きがあります。",
   "It has changed since, and stays as it is.": "その後に変更されたため、そのままにします。",
   "It is being sent to {0}.": "{0}に送信中です。",
+  "It is deleted for everybody, and cannot be restored.": "全員に対して削除され、元に戻せません。",
   "It is sent in {0}.": "{0}で送信されます。",
   "It keeps its owner, and returns at once if the customer writes.":
     "担当者は変わらず、顧客からメッセージが届くとすぐに戻ります。",
@@ -563,6 +565,7 @@ export const catalogue: Catalogue = {
   "Leave these rows out, although campaigns may then call their numbers":
     "これらの行を除外する（キャンペーンがその番号に発信する可能性があります）",
   "Leave these rows out, and import the others": "これらの行を除外し、残りをインポート",
+  "Left a voicemail": "ボイスメールあり",
   "Left the queue": "キューから離脱",
   "Legal hold": "リーガルホールド",
   "Let through": "通過",
@@ -691,6 +694,7 @@ export const catalogue: Catalogue = {
   "No answer": "応答なし",
   "No application node is running.": "稼働中のアプリケーションノードがありません。",
   "No call has ended in this period": "この期間に終了した通話はありません",
+  "No call-back is due.": "折り返しは不要です。",
   "No calls to {0}": "{0} には発信できません",
   "No capacity": "回線の空きなし",
   "No change": "変更なし",
@@ -1262,6 +1266,8 @@ export const catalogue: Catalogue = {
   "This caller is no longer waiting.": "この発信者はもう待機していません。",
   "This contact has a legal hold.": "この連絡先にはリーガルホールドが設定されています。",
   "This could not be loaded": "読み込めませんでした",
+  "This customer's message is still open. Resolve it after the call.":
+    "この顧客のメッセージは未解決です。通話後に解決してください。",
   "This deletes one translation.": "翻訳を1件削除します。",
   "This deletes the article in all languages.": "この記事をすべての言語で削除します。",
   "This deletes the data, messages, cases, notes and recordings of {0}, and cannot be undone.":
@@ -1440,6 +1446,7 @@ export const catalogue: Catalogue = {
   "{0} articles were created and {1} updated.": "記事を{0}件作成し、{1}件更新しました。",
   "{0} assigned {1} to you.": "{0}が{1}をあなたに割り当てました。",
   "{0} belongs to a person who has refused calls.": "{0}は、架電を拒否している方の番号です。",
+  "{0} called the customer: {1}": "{0}が顧客に発信：{1}",
   "{0} called, and talked for {1}.": "{0}が発信し、{1}通話しました。",
   "{0} contacts were created and {1} updated.": "連絡先を{0}件作成し、{1}件更新しました。",
   "{0} conversations": "会話{0}件",

@@ -317,6 +317,7 @@ export const catalogue: Catalogue = {
     "Excluir o relatório {0} para todos os supervisores?",
   "Delete the view {0}? Its conversations stay.":
     "Excluir a visualização {0}? As conversas são mantidas.",
+  "Delete this note": "Excluir esta nota",
   Deleted: "Excluído",
   Delivered: "Entregue",
   "Desk does not know this call yet. The note is kept.":
@@ -521,6 +522,8 @@ export const catalogue: Catalogue = {
     "Há um rascunho, que os clientes ainda não veem.",
   "It has changed since, and stays as it is.": "Ela mudou desde então e fica como está.",
   "It is being sent to {0}.": "Enviando para {0}.",
+  "It is deleted for everybody, and cannot be restored.":
+    "Ela é excluída para todos e não pode ser recuperada.",
   "It is sent in {0}.": "O envio é feito em {0}.",
   "It keeps its owner, and returns at once if the customer writes.":
     "Ela mantém o responsável e volta imediatamente se o cliente escrever.",
@@ -572,6 +575,7 @@ export const catalogue: Catalogue = {
   "Leave these rows out, although campaigns may then call their numbers":
     "Ignorar estas linhas, embora as campanhas possam então ligar para esses números",
   "Leave these rows out, and import the others": "Ignorar estas linhas e importar as demais",
+  "Left a voicemail": "Deixou uma mensagem de voz",
   "Left the queue": "Saiu da fila",
   "Legal hold": "Retenção legal",
   "Let through": "Liberada",
@@ -700,6 +704,7 @@ export const catalogue: Catalogue = {
   "No answer": "Não atende",
   "No application node is running.": "Nenhum nó de aplicação está em execução.",
   "No call has ended in this period": "Nenhuma chamada terminou neste período",
+  "No call-back is due.": "Não há retorno de ligação pendente.",
   "No calls to {0}": "Sem chamadas para {0}",
   "No capacity": "Sem capacidade",
   "No change": "Sem alteração",
@@ -1275,6 +1280,8 @@ export const catalogue: Catalogue = {
   "This caller is no longer waiting.": "Esta pessoa não está mais aguardando.",
   "This contact has a legal hold.": "Este contato está sob retenção legal.",
   "This could not be loaded": "Não foi possível carregar",
+  "This customer's message is still open. Resolve it after the call.":
+    "A mensagem deste cliente ainda está aberta. Resolva-a após a ligação.",
   "This deletes one translation.": "Isto exclui uma tradução.",
   "This deletes the article in all languages.": "Isto exclui o artigo em todos os idiomas.",
   "This deletes the data, messages, cases, notes and recordings of {0}, and cannot be undone.":
@@ -1455,6 +1462,7 @@ export const catalogue: Catalogue = {
   "{0} assigned {1} to you.": "{0} atribuiu {1} a você.",
   "{0} belongs to a person who has refused calls.":
     "{0} pertence a uma pessoa que recusou chamadas.",
+  "{0} called the customer: {1}": "{0} ligou para o cliente: {1}",
   "{0} called, and talked for {1}.": "{0} ligou e falou por {1}.",
   "{0} contacts were created and {1} updated.": "Contatos criados: {0}. Atualizados: {1}.",
   "{0} conversations": "{0} {0, plural, one {conversa} many {conversas} other {conversas}}",

@@ -305,6 +305,7 @@ export const catalogue: Catalogue = {
   "Delete history": "删除历史数据",
   "Delete the report {0} for all supervisors?": "要为所有主管删除报表 {0} 吗？",
   "Delete the view {0}? Its conversations stay.": "删除视图 {0}？其中的会话会保留。",
+  "Delete this note": "删除这条备注",
   Deleted: "已删除",
   Delivered: "已送达",
   "Desk does not know this call yet. The note is kept.": "Desk 尚未收到此通话，备注已保留。",
@@ -505,6 +506,7 @@ export const catalogue: Catalogue = {
   "It has a draft, which customers do not see yet.": "它有一份客户尚不可见的草稿。",
   "It has changed since, and stays as it is.": "此后已有变动，因此保持不变。",
   "It is being sent to {0}.": "正在发送到 {0}。",
+  "It is deleted for everybody, and cannot be restored.": "将对所有人删除，且无法恢复。",
   "It is sent in {0}.": "将以{0}发送。",
   "It keeps its owner, and returns at once if the customer writes.":
     "负责人不变。客户来信时会立即恢复。",
@@ -552,6 +554,7 @@ export const catalogue: Catalogue = {
   "Leave these rows out, although campaigns may then call their numbers":
     "跳过这些行，即使外呼活动可能因此呼叫这些号码",
   "Leave these rows out, and import the others": "跳过这些行，导入其余的行",
+  "Left a voicemail": "已留言",
   "Left the queue": "已离开队列",
   "Legal hold": "法律保全",
   "Let through": "已放行",
@@ -678,6 +681,7 @@ export const catalogue: Catalogue = {
   "No answer": "无人接听",
   "No application node is running.": "没有正在运行的应用节点。",
   "No call has ended in this period": "此期间没有已结束的通话",
+  "No call-back is due.": "无需回电。",
   "No calls to {0}": "无法拨打 {0}",
   "No capacity": "线路容量不足",
   "No change": "不更改",
@@ -1230,6 +1234,8 @@ export const catalogue: Catalogue = {
   "This caller is no longer waiting.": "该来电已不在等待。",
   "This contact has a legal hold.": "此联系人处于法律保全状态。",
   "This could not be loaded": "无法加载",
+  "This customer's message is still open. Resolve it after the call.":
+    "该客户的留言尚未解决。请在通话后解决。",
   "This deletes one translation.": "这将删除一份译文。",
   "This deletes the article in all languages.": "这将删除该文章的所有语言版本。",
   "This deletes the data, messages, cases, notes and recordings of {0}, and cannot be undone.":
@@ -1403,6 +1409,7 @@ export const catalogue: Catalogue = {
   "{0} articles were created and {1} updated.": "已创建 {0} 篇文章，更新 {1} 篇。",
   "{0} assigned {1} to you.": "{0} 将 {1} 分配给了您。",
   "{0} belongs to a person who has refused calls.": "{0} 的机主已拒绝来电。",
+  "{0} called the customer: {1}": "{0} 致电客户：{1}",
   "{0} called, and talked for {1}.": "{0} 呼出，通话 {1}。",
   "{0} contacts were created and {1} updated.": "已创建 {0} 个联系人，更新 {1} 个。",
   "{0} conversations": "{0} 个会话",
