@@ -373,7 +373,7 @@ async fn decline_an_offer(page: &Page, mesh: &Mesh, phones: &Agent, api: &Api) -
     let dial = Dial::new(mesh.site("fra1")?.sip, CUSTOMER, HOTLINE, Codec::Pcmu);
     phones.dial(Dial { digits: "1".into(), ..dial });
     click(page, "Decline").await?;
-    shows(page, "Waiting for a call").await?;
+    shows(page, "Paused for a few seconds").await?;
     phones.hang_up_all();
     let now = std::time::UNIX_EPOCH.elapsed()?.as_millis();
     let report = format!("/v1/report?from={}&to={now}", now - 3_600_000);
