@@ -6,8 +6,8 @@ import { type Refusal, request, type Schemas, useQuery } from "../../platform/ap
 import { Entries } from "../../platform/entries";
 import { Check, Choice, FormDialog, type Values } from "../../platform/form";
 import { timeZone } from "../../platform/format";
-import { t } from "../../platform/language";
 import { Failure } from "../../platform/page";
+import { t } from "../settings/language";
 import { clockIn, dayName } from "./week";
 
 type Member = Schemas["RosterMember"];

@@ -16,8 +16,8 @@ import { request, type Schemas, useQuery } from "../../platform/api";
 import { legend, WeekChart } from "../../platform/chart";
 import { DangerButton } from "../../platform/form";
 import { count, percent, seconds } from "../../platform/format";
-import { t } from "../../platform/language";
 import { Loaded } from "../../platform/page";
+import { t } from "../settings/language";
 import { HistoryDialog } from "./history";
 import { clockIn, dayName, dayOf, useWeek } from "./week";
 

@@ -8,7 +8,7 @@ import { FileField } from "../../platform/import/file";
 import { OptionFields } from "../../platform/import/options";
 import { type Options, toQuery, usePreview } from "../../platform/import/preview";
 import { ColumnTable, Notes, ProblemTable } from "../../platform/import/tables";
-import { t } from "../../platform/language";
+import { t } from "../settings/language";
 
 interface HistoryOptions extends Options {
   queue: string;

@@ -3,10 +3,10 @@ import { ONCE } from "ui/query";
 import { useParam } from "ui/router";
 import { type Schemas, useQuery, useUserNames } from "../../platform/api";
 import { duration, PERIODS, percent, startOfDay, timeZone } from "../../platform/format";
-import { t } from "../../platform/language";
 import { ListTable } from "../../platform/list";
 import { Loaded, Page, Tabs } from "../../platform/page";
 import { WorkforceEditor } from "../settings/documents";
+import { t } from "../settings/language";
 import { Forecast } from "./forecast";
 import { Roster } from "./roster";
 

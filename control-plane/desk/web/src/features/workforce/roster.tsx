@@ -4,8 +4,8 @@ import { request, type Schemas } from "../../platform/api";
 import { legend, WeekChart } from "../../platform/chart";
 import { openConfirmation } from "../../platform/form";
 import { count, percent } from "../../platform/format";
-import { t } from "../../platform/language";
 import { Failure, Loaded } from "../../platform/page";
+import { t } from "../settings/language";
 import { DayDialog, readDay, useRoster } from "./day";
 import { clockIn, dayName, dayOf, SLOT_MS, useWeek } from "./week";
 

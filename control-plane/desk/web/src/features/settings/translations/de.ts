@@ -30,6 +30,8 @@ export const catalogue: typeof es = {
   "A customer asks for it": "Ein Kunde fragt danach",
   "A customer of {0} in {1} has waited for {2}.": "Ein Kunde von {0} in {1} wartet seit {2}.",
   "A customer writes": "Ein Kunde schreibt",
+  "A forecast needs a week of calls, or their imported history.":
+    "Eine Prognose benötigt die Anrufe einer Woche oder deren importierten Verlauf.",
   "A free agent gets it at once": "Ein freier Agent erhält sie sofort",
   "A group without skills has every agent. A later group joins in after its delay.":
     "Eine Gruppe ohne Skills umfasst alle Agenten. Eine spätere Gruppe kommt nach ihrer Verzögerung hinzu.",
@@ -56,6 +58,7 @@ export const catalogue: typeof es = {
   "Action: {0}": "Aktion: {0}",
   Actions: "Aktionen",
   Active: "Aktiv",
+  Actual: "Ist",
   "Add a group": "Gruppe hinzufügen",
   "Add a holiday": "Feiertag hinzufügen",
   "Add a key": "Taste hinzufügen",
@@ -64,6 +67,7 @@ export const catalogue: typeof es = {
   "Add a step after this one": "Schritt nach diesem hinzufügen",
   "Add a test": "Test hinzufügen",
   "Add a turn": "Dialogschritt hinzufügen",
+  "Add hours after a break": "Zeiten nach einer Pause hinzufügen",
   "Add more steps": "Weitere Schritte hinzufügen",
   "Add opening hours, and then choose them in a queue or a phone menu.":
     "Fügen Sie Öffnungszeiten hinzu und wählen Sie sie dann in einer Warteschlange oder einem Sprachmenü aus.",
@@ -74,6 +78,7 @@ export const catalogue: typeof es = {
   "Add your queues": "Warteschlangen hinzufügen",
   "Adds an empty entry.": "Fügt einen leeren Eintrag hinzu.",
   "Adds “{0}”.": "Fügt „{0}“ hinzu.",
+  Adherence: "Plantreue",
   Adults: "Erwachsene",
   Advanced: "Erweitert",
   "After a finished request": "Nach einem erledigten Anliegen",
@@ -82,7 +87,9 @@ export const catalogue: typeof es = {
   "After an outage": "Nach einem Ausfall",
   "After the call": "Nach dem Anruf",
   "After the conversation, go to": "Nach der Konversation weiter zu",
+  "Agent hours": "Agentenstunden",
   "Agentless: plays a message": "Ohne Agenten: spielt eine Nachricht ab",
+  "Agents at the peak": "Agenten zur Spitzenzeit",
   "Agents take it from Unassigned": "Agenten holen sie aus „Nicht zugewiesen“",
   "All ring at once.": "Alle klingeln gleichzeitig.",
   "Also agents who do not speak the customer's language":
@@ -129,6 +136,7 @@ export const catalogue: typeof es = {
   "Assign a phone number": "Telefonnummer zuweisen",
   "Assign {0}": "{0} zuweisen",
   Assignment: "Zuweisung",
+  Assumed: "Geschätzt",
   "At any hour within (minutes)": "Zu jeder Uhrzeit innerhalb von (Minuten)",
   "At risk": "Gefährdet",
   "Attempts for each lead": "Versuche pro Lead",
@@ -161,6 +169,7 @@ export const catalogue: typeof es = {
   "Button for no": "Schaltfläche für Nein",
   "Button for yes": "Schaltfläche für Ja",
   Buttons: "Schaltflächen",
+  "By day": "Nach Tag",
   "By default, pictures, recordings and documents. An empty list turns uploads off.":
     "Standardmäßig Bilder, Aufnahmen und Dokumente. Eine leere Liste schaltet Uploads aus.",
   "By e-mail (seconds)": "Per E-Mail (Sekunden)",
@@ -196,6 +205,8 @@ export const catalogue: typeof es = {
     "Zu Chats zählen auch SMS und Messenger. Eine Sprachnachricht hält nie Anrufe zurück.",
   Checking: "Wird geprüft",
   Choices: "Optionen",
+  "Choose a day to change its shift or leave.":
+    "Wählen Sie einen Tag, um Schicht oder Urlaub zu ändern.",
   "Choose a menu": "Menü wählen",
   "Choose an agent.": "Wählen Sie einen Agenten.",
   "Choose when you answer, and add your holidays.":
@@ -226,14 +237,17 @@ export const catalogue: typeof es = {
   "Corrects the calendar after the moon sighting, such as 1448-09 and 2027-02-09.":
     "Korrigiert den Kalender nach der Mondsichtung, etwa 1448-09 und 2027-02-09.",
   "Count as an answering machine": "Als Anrufbeantworter zählen",
+  Covered: "Abgedeckt",
   "Customers wait while no agent fits (seconds)": "Kunden warten ohne passenden Agenten (Sekunden)",
   "Damaged goods": "Beschädigte Ware",
   "Data and actions": "Daten und Aktionen",
   "Data region": "Datenregion",
+  Date: "Datum",
   Days: "Tage",
   Declined: "Abgelehnt",
   Default: "Standard",
   "Delete after (days)": "Löschen nach (Tage)",
+  "Delete history": "Verlauf löschen",
   "Delete step": "Schritt löschen",
   "Delete the step {0}?": "Schritt {0} löschen?",
   Deleted: "Gelöscht",
@@ -249,6 +263,8 @@ export const catalogue: typeof es = {
     "Jeder erhält einen Anmeldelink, eine Rolle und Skills.",
   "Each row has a question, and the article that should answer it. Leave that empty if the question is off-topic. The file replaces the earlier one.":
     "Jede Zeile enthält eine Frage und den Artikel, der sie beantworten soll. Lassen Sie ihn bei themenfremden Fragen leer. Die Datei ersetzt die vorherige.",
+  "Each row has the start of an hour or half hour, and the calls that were offered.":
+    "Jede Zeile enthält den Beginn einer Stunde oder halben Stunde und die eingegangenen Anrufe.",
   "Each run asks these questions, and shows how many of them get the right article.":
     "Jeder Durchlauf stellt diese Fragen und zeigt, wie viele davon den richtigen Artikel erhalten.",
   "Edit as TOML": "Als TOML bearbeiten",
@@ -269,6 +285,7 @@ export const catalogue: typeof es = {
   Enforce: "Durchsetzen",
   "Enter a whole number, 0 or more.": "Geben Sie eine ganze Zahl ab 0 ein.",
   "Enter at the provider": "Beim Anbieter eintragen",
+  "Erlang A, with a patience of {0}": "Erlang A, mit einer Wartetoleranz von {0}",
   Events: "Ereignisse",
   "Every agent": "Jeder Agent",
   "Every agent is in this team, because the queue can do without skills.":
@@ -292,6 +309,7 @@ export const catalogue: typeof es = {
     "Für Nummern, die ohne Ländervorwahl geschrieben sind.",
   "Forbid predictive dialling": "Prädiktives Wählen verbieten",
   Forced: "Erzwungen",
+  "Forecast error": "Prognosefehler",
   "Form of address": "Anrede",
   Formal: "Förmlich",
   "Format of replies": "Format der Antworten",
@@ -338,11 +356,14 @@ export const catalogue: typeof es = {
   If: "Falls",
   "If it fails, go to": "Bei Fehlschlag weiter zu",
   Image: "Bild",
+  "Import history": "Verlauf importieren",
   "Import older mail (days)": "Ältere E-Mails importieren (Tage)",
   "Import questions": "Fragen importieren",
   "Import your contacts": "Ihre Kontakte importieren",
+  "Imported calls: {0}, from {1} to {2}.": "Importierte Anrufe: {0}, von {1} bis {2}.",
   "Imported questions: {0}": "Importierte Fragen: {0}",
   "In chats (seconds)": "In Chats (Sekunden)",
+  "In each team's own time": "In der Ortszeit des jeweiligen Teams",
   "In the EU, customers must be told that it is automatic.":
     "In der EU müssen Kunden erfahren, dass automatisch geantwortet wird.",
   "In the last 7 days": "In den letzten 7 Tagen",
@@ -384,6 +405,7 @@ export const catalogue: typeof es = {
     "Name und Port, wie von Ihrem Anbieter angegeben.",
   "Its reply contains": "Seine Antwort enthält",
   "Its reply does not contain": "Seine Antwort enthält nicht",
+  "Its shifts that have not begun are replaced.": "Noch nicht begonnene Schichten werden ersetzt.",
   "JSON key of the service account": "JSON-Schlüssel des Dienstkontos",
   "Joins in after (seconds)": "Kommt hinzu nach (Sekunden)",
   "Keep as a draft": "Als Entwurf behalten",
@@ -419,6 +441,7 @@ export const catalogue: typeof es = {
   "Mailbox for unseen replies": "Postfach für ungesehene Antworten",
   "Make a backup": "Sicherung erstellen",
   "Make a test call": "Testanruf durchführen",
+  "Make an exception": "Ausnahme machen",
   "Mark of a generated answer": "Kennzeichnung einer generierten Antwort",
   "Mark the call as spam": "Als Spam markieren",
   "Mask IBANs in messages and notes": "IBANs in Nachrichten und Notizen maskieren",
@@ -438,7 +461,9 @@ export const catalogue: typeof es = {
     "Microsoft 365 und Gmail benötigen dies anstelle eines Passworts.",
   Minors: "Minderjährige",
   Minutes: "Minuten",
+  "Minutes of each row": "Minuten pro Zeile",
   "Minutes without activity": "Minuten ohne Aktivität",
+  "Missing agents, at most": "Fehlende Agenten, maximal",
   "Mistaken for": "Verwechselt mit",
   Month: "Monat",
   "Most SMS segments that a user may send in a day": "Max. SMS-Segmente pro Benutzer und Tag",
@@ -459,6 +484,8 @@ export const catalogue: typeof es = {
   "Move {0} up": "{0} nach oben verschieben",
   "Names of the digits, from zero": "Namen der Ziffern, ab null",
   "National do-not-call registry": "Nationales Sperrregister",
+  Needed: "Bedarf",
+  "Needed hours": "Benötigte Stunden",
   "Needs attention": "Handlungsbedarf",
   Negations: "Verneinungen",
   "Negative words": "Negative Wörter",
@@ -481,9 +508,11 @@ export const catalogue: typeof es = {
   "No key": "Keine Taste",
   "No offers of": "Keine Angebote von",
   "No question is unanswered": "Keine Frage ist unbeantwortet",
+  "No queue has had calls": "Keine Warteschlange hatte Anrufe",
   "No, change the current one": "Nein, den aktuellen ändern",
   "Nobody can answer. Give an agent the skills, or ask for fewer.":
     "Niemand kann annehmen. Geben Sie einem Agenten die Skills oder verlangen Sie weniger.",
+  "Nobody was rostered or has worked": "Niemand war eingeplant oder hat gearbeitet",
   "Not used": "Nicht verwendet",
   "Nothing has been changed yet": "Bisher wurde nichts geändert",
   "Nothing uses these hours yet, so they have no effect.":
@@ -503,6 +532,7 @@ export const catalogue: typeof es = {
   "On calls (seconds)": "Bei Anrufen (Sekunden)",
   "On in {0} channels": "Aktiv in {0} {0, plural, one {Kanal} other {Kanälen}}",
   "On in: {0}": "Aktiv in: {0}",
+  "On leave": "Im Urlaub",
   "On target": "Im Ziel",
   "One row for each item of": "Eine Zeile pro Element von",
   "Only an administrator can see and publish this.":
@@ -519,6 +549,7 @@ export const catalogue: typeof es = {
   "Open a new case": "Neuen Fall eröffnen",
   "Open now": "Jetzt geöffnet",
   "Open the report": "Bericht öffnen",
+  "Order of dates": "Datumsreihenfolge",
   "Order tracking": "Bestellverfolgung",
   "Otherwise a caller who chose German needs an agent with the skill lang.de.":
     "Andernfalls benötigt ein Anrufer, der Deutsch gewählt hat, einen Agenten mit dem Skill lang.de.",
@@ -533,6 +564,7 @@ export const catalogue: typeof es = {
   "Pause before the next attempt (minutes)": "Pause vor dem nächsten Versuch (Minuten)",
   "Pause this rule": "Diese Regel pausieren",
   Paused: "Pausiert",
+  "Peak time": "Spitzenzeit",
   "Pending or snoozed: {0}": "Ausstehend oder zurückgestellt: {0}",
   "Phone menu": "Sprachmenü",
   "Phone number ID": "Telefonnummer-ID",
@@ -540,6 +572,7 @@ export const catalogue: typeof es = {
   Phrases: "Formulierungen",
   "Phrases and handover": "Formulierungen und Übergabe",
   "Plain text": "Nur Text",
+  "Planned: {0}": "Geplant: {0}",
   "Play it in all languages, one after the other": "In allen Sprachen nacheinander abspielen",
   "Play the prompt (times)": "Ansage abspielen (Anzahl)",
   "Please wait…": "Bitte warten…",
@@ -606,6 +639,9 @@ export const catalogue: typeof es = {
   "Ring for (seconds)": "Klingeldauer (Sekunden)",
   "Roll back": "Zurücknehmen",
   "Rolled back": "Zurückgenommen",
+  "Roster this week": "Diese Woche planen",
+  Rostered: "Eingeplant",
+  "Rostered hours": "Eingeplante Stunden",
   "Rostered time that is lost to breaks, training and illness.":
     "Eingeplante Zeit, die durch Pausen, Schulungen und Krankheit entfällt.",
   "Route by subject": "Nach Betreff verteilen",
@@ -649,6 +685,8 @@ export const catalogue: typeof es = {
   "Set variables": "Variablen setzen",
   "Set your opening hours": "Öffnungszeiten festlegen",
   "Sets it to “{0}”.": "Setzt den Wert auf „{0}“.",
+  "Shifts on these days are removed, unless they have begun.":
+    "Schichten an diesen Tagen werden entfernt, sofern sie nicht begonnen haben.",
   "Show as TOML": "Als TOML anzeigen",
   "Show it in the navigation": "In der Navigation anzeigen",
   "Show the answers": "Antworten anzeigen",
@@ -663,6 +701,8 @@ export const catalogue: typeof es = {
   "Since {0}": "Seit {0}",
   Skipped: "Übersprungen",
   "Somebody else has changed this meanwhile.": "Jemand anderes hat dies inzwischen geändert.",
+  "Somebody else has changed this roster. Check it, and try again.":
+    "Jemand anderes hat diesen Dienstplan geändert. Prüfen Sie ihn und versuchen Sie es erneut.",
   "Somebody else has deleted this meanwhile.": "Jemand anderes hat dies inzwischen gelöscht.",
   "Somebody has published a change since this draft. Save it again, or discard it.":
     "Seit diesem Entwurf hat jemand eine Änderung veröffentlicht. Speichern Sie ihn erneut oder verwerfen Sie ihn.",
@@ -772,6 +812,8 @@ export const catalogue: typeof es = {
   "This address is private. Ask your operator to allow it.":
     "Diese Adresse ist privat. Bitten Sie Ihren Betreiber, sie zuzulassen.",
   "This deletes the draft of {0}.": "Dies löscht den Entwurf von {0}.",
+  "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
+    "Dies löscht den importierten Verlauf von {0} samt Anrufen: {1}. Tickets bleiben erhalten.",
   "This deletes the imported questions.": "Dies löscht die importierten Fragen.",
   "This is a draft, which customers do not see yet.":
     "Dies ist ein Entwurf, den Kunden noch nicht sehen.",
@@ -806,6 +848,8 @@ export const catalogue: typeof es = {
   "URL of the voice app": "URL der Sprach-App",
   Unanswered: "Unbeantwortet",
   "Unanswered questions": "Unbeantwortete Fragen",
+  Uncovered: "Nicht abgedeckt",
+  "Uncovered half hours": "Nicht abgedeckte halbe Stunden",
   Unknown: "Unbekannt",
   "Until the case has the status": "Bis der Fall diesen Status hat",
   "Upload a sound file": "Audiodatei hochladen",
@@ -829,6 +873,7 @@ export const catalogue: typeof es = {
   "Visitors who leave get no reply. Add a mailbox, and choose it under Visitors.":
     "Besucher, die die Seite verlassen, erhalten keine Antwort. Fügen Sie ein Postfach hinzu und wählen Sie es unter „Besucher“ aus.",
   Vocabulary: "Vokabular",
+  "Volume in each half hour": "Aufkommen je halbe Stunde",
   "Wait for the last agent (seconds)": "Auf letzten Agenten warten (Sekunden)",
   "Waiting in {0}: {1}.": "Wartend in {0}: {1}.",
   "Web chat": "Webchat",
@@ -884,6 +929,8 @@ export const catalogue: typeof es = {
   "Words that link a value": "Wörter, die einen Wert anknüpfen",
   "Words that name a harmless value": "Wörter, die einen harmlosen Wert benennen",
   "Work at the same time": "Gleichzeitige Arbeit",
+  "Worked in shifts": "In Schichten gearbeitet",
+  "Worked outside": "Außerhalb gearbeitet",
   "Wrap-up time (seconds)": "Nachbearbeitungszeit (Sekunden)",
   "Write a JSON object, such as {0}": "Schreiben Sie ein JSON-Objekt, etwa {0}",
   "Write an article": "Artikel schreiben",

@@ -29,6 +29,8 @@ export const catalogue = {
   "A customer asks for it": "Un cliente lo pide",
   "A customer of {0} in {1} has waited for {2}.": "Un cliente de {0} en {1} lleva {2} esperando.",
   "A customer writes": "Un cliente escribe",
+  "A forecast needs a week of calls, or their imported history.":
+    "Una previsión necesita una semana de llamadas o su historial importado.",
   "A free agent gets it at once": "Un agente libre lo recibe al instante",
   "A group without skills has every agent. A later group joins in after its delay.":
     "Un grupo sin habilidades incluye a todos los agentes. Un grupo posterior se suma tras su demora.",
@@ -54,6 +56,7 @@ export const catalogue = {
   "Action: {0}": "Acción: {0}",
   Actions: "Acciones",
   Active: "Activa",
+  Actual: "Real",
   "Add a group": "Añadir un grupo",
   "Add a holiday": "Añadir un festivo",
   "Add a key": "Añadir una tecla",
@@ -62,6 +65,7 @@ export const catalogue = {
   "Add a step after this one": "Añadir un paso después de este",
   "Add a test": "Añadir una prueba",
   "Add a turn": "Añadir un turno",
+  "Add hours after a break": "Añadir horas tras una pausa",
   "Add more steps": "Añadir más pasos",
   "Add opening hours, and then choose them in a queue or a phone menu.":
     "Añada un horario y elíjalo después en una cola o un menú telefónico.",
@@ -72,6 +76,7 @@ export const catalogue = {
   "Add your queues": "Añada sus colas",
   "Adds an empty entry.": "Añade una entrada vacía.",
   "Adds “{0}”.": "Añade «{0}».",
+  Adherence: "Adherencia",
   Adults: "Adultos",
   Advanced: "Avanzado",
   "After a finished request": "Tras una solicitud terminada",
@@ -80,7 +85,9 @@ export const catalogue = {
   "After an outage": "Tras una interrupción",
   "After the call": "Tras la llamada",
   "After the conversation, go to": "Tras la conversación, ir a",
+  "Agent hours": "Horas de agente",
   "Agentless: plays a message": "Sin agente: reproduce un mensaje",
+  "Agents at the peak": "Agentes en la hora punta",
   "Agents take it from Unassigned": "Los agentes lo toman de Sin asignar",
   "All ring at once.": "Suenan todos a la vez.",
   "Also agents who do not speak the customer's language":
@@ -127,6 +134,7 @@ export const catalogue = {
   "Assign a phone number": "Asigne un número de teléfono",
   "Assign {0}": "Asignar a {0}",
   Assignment: "Asignación",
+  Assumed: "Supuesto",
   "At any hour within (minutes)": "A cualquier hora durante (minutos)",
   "At risk": "En riesgo",
   "Attempts for each lead": "Intentos por contacto",
@@ -159,6 +167,7 @@ export const catalogue = {
   "Button for no": "Botón para no",
   "Button for yes": "Botón para sí",
   Buttons: "Botones",
+  "By day": "Por día",
   "By default, pictures, recordings and documents. An empty list turns uploads off.":
     "Por defecto, imágenes, grabaciones y documentos. Una lista vacía desactiva las subidas.",
   "By e-mail (seconds)": "Por correo (segundos)",
@@ -194,6 +203,7 @@ export const catalogue = {
     "Los chats incluyen SMS y mensajería. Un mensaje de voz nunca impide que suenen llamadas.",
   Checking: "Comprobando",
   Choices: "Opciones",
+  "Choose a day to change its shift or leave.": "Elija un día para cambiar su turno o ausencia.",
   "Choose a menu": "Elija un menú",
   "Choose an agent.": "Elija un agente.",
   "Choose when you answer, and add your holidays.": "Elija cuándo atiende y añada sus festivos.",
@@ -223,15 +233,18 @@ export const catalogue = {
   "Corrects the calendar after the moon sighting, such as 1448-09 and 2027-02-09.":
     "Corrige el calendario tras avistar la luna, por ejemplo 1448-09 y 2027-02-09.",
   "Count as an answering machine": "Contar como contestador",
+  Covered: "Cobertura",
   "Customers wait while no agent fits (seconds)":
     "Hay clientes en espera sin agente apto (segundos)",
   "Damaged goods": "Mercancía dañada",
   "Data and actions": "Datos y acciones",
   "Data region": "Región de los datos",
+  Date: "Fecha",
   Days: "Días",
   Declined: "Rechazado",
   Default: "Predeterminado",
   "Delete after (days)": "Eliminar tras (días)",
+  "Delete history": "Eliminar historial",
   "Delete step": "Eliminar el paso",
   "Delete the step {0}?": "¿Eliminar el paso {0}?",
   Deleted: "Eliminado",
@@ -247,6 +260,8 @@ export const catalogue = {
     "Cada uno recibe un enlace de acceso, un rol y habilidades.",
   "Each row has a question, and the article that should answer it. Leave that empty if the question is off-topic. The file replaces the earlier one.":
     "Cada fila tiene una pregunta y el artículo que debe responderla. Déjelo vacío si la pregunta es ajena al tema. El archivo sustituye al anterior.",
+  "Each row has the start of an hour or half hour, and the calls that were offered.":
+    "Cada fila tiene el inicio de una hora o media hora y las llamadas ofrecidas.",
   "Each run asks these questions, and shows how many of them get the right article.":
     "Cada ejecución hace estas preguntas y muestra cuántas reciben el artículo correcto.",
   "Edit as TOML": "Editar como TOML",
@@ -267,6 +282,7 @@ export const catalogue = {
   Enforce: "Aplicar",
   "Enter a whole number, 0 or more.": "Escriba un número entero, 0 o mayor.",
   "Enter at the provider": "Para introducir en el proveedor",
+  "Erlang A, with a patience of {0}": "Erlang A, con una paciencia de {0}",
   Events: "Eventos",
   "Every agent": "Todos los agentes",
   "Every agent is in this team, because the queue can do without skills.":
@@ -291,6 +307,7 @@ export const catalogue = {
     "Para números escritos sin prefijo de país.",
   "Forbid predictive dialling": "Prohibir la marcación predictiva",
   Forced: "Forzada",
+  "Forecast error": "Error de previsión",
   "Form of address": "Tratamiento",
   Formal: "Formal",
   "Format of replies": "Formato de las respuestas",
@@ -336,11 +353,14 @@ export const catalogue = {
   If: "Si",
   "If it fails, go to": "Si falla, ir a",
   Image: "Imagen",
+  "Import history": "Importar historial",
   "Import older mail (days)": "Importar correo anterior (días)",
   "Import questions": "Importar preguntas",
   "Import your contacts": "Importe sus contactos",
+  "Imported calls: {0}, from {1} to {2}.": "Llamadas importadas: {0}, de {1} a {2}.",
   "Imported questions: {0}": "Preguntas importadas: {0}",
   "In chats (seconds)": "En chats (segundos)",
+  "In each team's own time": "En la hora de cada equipo",
   "In the EU, customers must be told that it is automatic.":
     "En la UE hay que informar al cliente de que es automático.",
   "In the last 7 days": "En los últimos 7 días",
@@ -382,6 +402,7 @@ export const catalogue = {
     "Su nombre y puerto, como los indica su proveedor.",
   "Its reply contains": "Su respuesta contiene",
   "Its reply does not contain": "Su respuesta no contiene",
+  "Its shifts that have not begun are replaced.": "Se reemplazan sus turnos que no han empezado.",
   "JSON key of the service account": "Clave JSON de la cuenta de servicio",
   "Joins in after (seconds)": "Se suma tras (segundos)",
   "Keep as a draft": "Conservar como borrador",
@@ -416,6 +437,7 @@ export const catalogue = {
   "Mailbox for unseen replies": "Buzón para respuestas no vistas",
   "Make a backup": "Haga una copia de seguridad",
   "Make a test call": "Haga una llamada de prueba",
+  "Make an exception": "Hacer una excepción",
   "Mark of a generated answer": "Aviso de respuesta generada",
   "Mark the call as spam": "Marcar como spam",
   "Mask IBANs in messages and notes": "Ocultar los IBAN en mensajes y notas",
@@ -434,7 +456,9 @@ export const catalogue = {
     "Microsoft 365 y Gmail lo necesitan en lugar de una contraseña.",
   Minors: "Menores",
   Minutes: "Minutos",
+  "Minutes of each row": "Minutos de cada fila",
   "Minutes without activity": "Minutos sin actividad",
+  "Missing agents, at most": "Máximo de agentes que faltan",
   "Mistaken for": "Se confunde con",
   Month: "Mes",
   "Most SMS segments that a user may send in a day":
@@ -456,6 +480,8 @@ export const catalogue = {
   "Move {0} up": "Subir {0}",
   "Names of the digits, from zero": "Nombres de las cifras, desde el cero",
   "National do-not-call registry": "Registro nacional de no llamar",
+  Needed: "Necesario",
+  "Needed hours": "Horas necesarias",
   "Needs attention": "Requiere atención",
   Negations: "Negaciones",
   "Negative words": "Palabras negativas",
@@ -478,9 +504,11 @@ export const catalogue = {
   "No key": "Sin tecla",
   "No offers of": "Sin ofertas de",
   "No question is unanswered": "No hay preguntas sin respuesta",
+  "No queue has had calls": "Ninguna cola ha tenido llamadas",
   "No, change the current one": "No, cambiar el actual",
   "Nobody can answer. Give an agent the skills, or ask for fewer.":
     "Nadie puede atender. Dé las habilidades a un agente o exija menos.",
+  "Nobody was rostered or has worked": "Nadie tenía turno ni ha trabajado",
   "Not used": "Sin usar",
   "Nothing has been changed yet": "Aún no se ha cambiado nada",
   "Nothing uses these hours yet, so they have no effect.":
@@ -499,6 +527,7 @@ export const catalogue = {
   "On calls (seconds)": "En llamadas (segundos)",
   "On in {0} channels": "Activo en {0} canales",
   "On in: {0}": "Activo en: {0}",
+  "On leave": "De permiso",
   "On target": "En objetivo",
   "One row for each item of": "Una fila por cada elemento de",
   "Only an administrator can see and publish this.":
@@ -515,6 +544,7 @@ export const catalogue = {
   "Open a new case": "Abrir un caso nuevo",
   "Open now": "Abierto ahora",
   "Open the report": "Abrir el informe",
+  "Order of dates": "Orden de las fechas",
   "Order tracking": "Seguimiento de pedidos",
   "Otherwise a caller who chose German needs an agent with the skill lang.de.":
     "Si no, quien elige alemán necesita un agente con la habilidad lang.de.",
@@ -529,6 +559,7 @@ export const catalogue = {
   "Pause before the next attempt (minutes)": "Pausa antes del siguiente intento (minutos)",
   "Pause this rule": "Pausar esta regla",
   Paused: "En pausa",
+  "Peak time": "Hora punta",
   "Pending or snoozed: {0}": "Pendientes o pospuestas: {0}",
   "Phone menu": "Menú telefónico",
   "Phone number ID": "ID del número de teléfono",
@@ -536,6 +567,7 @@ export const catalogue = {
   Phrases: "Frases",
   "Phrases and handover": "Frases y traspaso",
   "Plain text": "Texto sin formato",
+  "Planned: {0}": "Previsto: {0}",
   "Play it in all languages, one after the other":
     "Reproducirla en todos los idiomas, uno tras otro",
   "Play the prompt (times)": "Reproducir la locución (veces)",
@@ -603,6 +635,9 @@ export const catalogue = {
   "Ring for (seconds)": "Sonar durante (segundos)",
   "Roll back": "Revertir",
   "Rolled back": "Revertida",
+  "Roster this week": "Planificar esta semana",
+  Rostered: "Planificado",
+  "Rostered hours": "Horas planificadas",
   "Rostered time that is lost to breaks, training and illness.":
     "Tiempo de turno que se pierde en pausas, formación y bajas.",
   "Route by subject": "Enrutar por asunto",
@@ -647,6 +682,8 @@ export const catalogue = {
   "Set variables": "Asignar variables",
   "Set your opening hours": "Defina su horario de atención",
   "Sets it to “{0}”.": "Lo establece en «{0}».",
+  "Shifts on these days are removed, unless they have begun.":
+    "Los turnos de estos días se eliminan, salvo que hayan empezado.",
   "Show as TOML": "Mostrar como TOML",
   "Show it in the navigation": "Mostrarla en la navegación",
   "Show the answers": "Mostrar las respuestas",
@@ -661,6 +698,8 @@ export const catalogue = {
   "Since {0}": "Desde: {0}",
   Skipped: "Omitido",
   "Somebody else has changed this meanwhile.": "Otra persona lo ha cambiado mientras tanto.",
+  "Somebody else has changed this roster. Check it, and try again.":
+    "Otra persona ha cambiado estos turnos. Revíselos y vuelva a intentarlo.",
   "Somebody else has deleted this meanwhile.": "Otra persona lo ha eliminado mientras tanto.",
   "Somebody has published a change since this draft. Save it again, or discard it.":
     "Alguien ha publicado un cambio después de este borrador. Guárdelo de nuevo o descártelo.",
@@ -769,6 +808,8 @@ export const catalogue = {
   "This address is private. Ask your operator to allow it.":
     "Esta dirección es privada. Pida a su equipo de sistemas que la permita.",
   "This deletes the draft of {0}.": "Esto elimina el borrador de {0}.",
+  "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
+    "Se eliminará el historial importado de {0}, con sus llamadas: {1}. Los tickets se conservan.",
   "This deletes the imported questions.": "Esto elimina las preguntas importadas.",
   "This is a draft, which customers do not see yet.": "Es un borrador que los clientes aún no ven.",
   "This is kept in git, in the set {0}. Your operator can change it there, or release it.":
@@ -802,6 +843,8 @@ export const catalogue = {
   "URL of the voice app": "URL de la aplicación de voz",
   Unanswered: "Sin respuesta",
   "Unanswered questions": "Preguntas sin respuesta",
+  Uncovered: "Sin cubrir",
+  "Uncovered half hours": "Medias horas sin cubrir",
   Unknown: "Desconocido",
   "Until the case has the status": "Hasta que el caso tenga el estado",
   "Upload a sound file": "Subir un archivo de audio",
@@ -825,6 +868,7 @@ export const catalogue = {
   "Visitors who leave get no reply. Add a mailbox, and choose it under Visitors.":
     "Los visitantes que se van no reciben respuesta. Añada un buzón y elíjalo en Visitantes.",
   Vocabulary: "Vocabulario",
+  "Volume in each half hour": "Volumen por media hora",
   "Wait for the last agent (seconds)": "Esperar al último agente (segundos)",
   "Waiting in {0}: {1}.": "En espera en {0}: {1}.",
   "Web chat": "Chat web",
@@ -880,6 +924,8 @@ export const catalogue = {
   "Words that link a value": "Palabras que enlazan un valor",
   "Words that name a harmless value": "Palabras que nombran un valor inocuo",
   "Work at the same time": "Trabajo simultáneo",
+  "Worked in shifts": "Trabajado en turno",
+  "Worked outside": "Trabajado fuera de turno",
   "Wrap-up time (seconds)": "Tiempo de cierre (segundos)",
   "Write a JSON object, such as {0}": "Escriba un objeto JSON, como {0}",
   "Write an article": "Escribir un artículo",

@@ -31,6 +31,8 @@ export const catalogue: typeof es = {
   "A customer asks for it": "Un client le demande",
   "A customer of {0} in {1} has waited for {2}.": "Un client de {0} dans {1} attend depuis {2}.",
   "A customer writes": "Un client écrit",
+  "A forecast needs a week of calls, or their imported history.":
+    "Une prévision nécessite une semaine d’appels, ou leur historique importé.",
   "A free agent gets it at once": "Un agent libre la reçoit aussitôt",
   "A group without skills has every agent. A later group joins in after its delay.":
     "Un groupe sans compétences comprend tous les agents. Un groupe suivant s’ajoute après son délai.",
@@ -56,6 +58,7 @@ export const catalogue: typeof es = {
   "Action: {0}": "Action : {0}",
   Actions: "Actions",
   Active: "Active",
+  Actual: "Réel",
   "Add a group": "Ajouter un groupe",
   "Add a holiday": "Ajouter un jour férié",
   "Add a key": "Ajouter une touche",
@@ -64,6 +67,7 @@ export const catalogue: typeof es = {
   "Add a step after this one": "Ajouter une étape après celle-ci",
   "Add a test": "Ajouter un test",
   "Add a turn": "Ajouter un échange",
+  "Add hours after a break": "Ajouter des heures après une pause",
   "Add more steps": "Ajouter d’autres étapes",
   "Add opening hours, and then choose them in a queue or a phone menu.":
     "Ajoutez des horaires d’ouverture, puis choisissez-les dans une file ou un menu vocal.",
@@ -74,6 +78,7 @@ export const catalogue: typeof es = {
   "Add your queues": "Ajoutez vos files",
   "Adds an empty entry.": "Ajoute une entrée vide.",
   "Adds “{0}”.": "Ajoute « {0} ».",
+  Adherence: "Adhérence",
   Adults: "Adultes",
   Advanced: "Avancé",
   "After a finished request": "Après une demande traitée",
@@ -82,7 +87,9 @@ export const catalogue: typeof es = {
   "After an outage": "Après une panne",
   "After the call": "Après l’appel",
   "After the conversation, go to": "Après la conversation, aller à",
+  "Agent hours": "Heures d’agent",
   "Agentless: plays a message": "Sans agent : diffuse un message",
+  "Agents at the peak": "Agents au pic",
   "Agents take it from Unassigned": "Les agents la prennent dans Non attribuées",
   "All ring at once.": "Tous sonnent en même temps.",
   "Also agents who do not speak the customer's language":
@@ -128,6 +135,7 @@ export const catalogue: typeof es = {
   "Assign a phone number": "Attribuez un numéro de téléphone",
   "Assign {0}": "Attribuer {0}",
   Assignment: "Attribution",
+  Assumed: "Estimation",
   "At any hour within (minutes)": "À toute heure dans un délai de (minutes)",
   "At risk": "À risque",
   "Attempts for each lead": "Tentatives par prospect",
@@ -160,6 +168,7 @@ export const catalogue: typeof es = {
   "Button for no": "Bouton pour non",
   "Button for yes": "Bouton pour oui",
   Buttons: "Boutons",
+  "By day": "Par jour",
   "By default, pictures, recordings and documents. An empty list turns uploads off.":
     "Par défaut : images, enregistrements et documents. Une liste vide désactive l’envoi de fichiers.",
   "By e-mail (seconds)": "Par e-mail (secondes)",
@@ -195,6 +204,8 @@ export const catalogue: typeof es = {
     "Les chats incluent les SMS et les messageries. Un message vocal n’empêche jamais les appels de sonner.",
   Checking: "Vérification en cours",
   Choices: "Choix",
+  "Choose a day to change its shift or leave.":
+    "Choisissez un jour pour modifier sa vacation ou son congé.",
   "Choose a menu": "Choisissez un menu",
   "Choose an agent.": "Choisissez un agent.",
   "Choose when you answer, and add your holidays.":
@@ -225,15 +236,18 @@ export const catalogue: typeof es = {
   "Corrects the calendar after the moon sighting, such as 1448-09 and 2027-02-09.":
     "Corrige le calendrier après l’observation de la lune, par exemple 1448-09 et 2027-02-09.",
   "Count as an answering machine": "Compter comme un répondeur",
+  Covered: "Couverture",
   "Customers wait while no agent fits (seconds)":
     "Des clients attendent sans agent qui convienne (secondes)",
   "Damaged goods": "Marchandise endommagée",
   "Data and actions": "Données et actions",
   "Data region": "Région des données",
+  Date: "Date",
   Days: "Jours",
   Declined: "Refusé",
   Default: "Par défaut",
   "Delete after (days)": "Supprimer après (jours)",
+  "Delete history": "Supprimer l’historique",
   "Delete step": "Supprimer l’étape",
   "Delete the step {0}?": "Supprimer l’étape {0} ?",
   Deleted: "Supprimé",
@@ -249,6 +263,8 @@ export const catalogue: typeof es = {
     "Chacun reçoit un lien de connexion, un rôle et des compétences.",
   "Each row has a question, and the article that should answer it. Leave that empty if the question is off-topic. The file replaces the earlier one.":
     "Chaque ligne contient une question et l’article censé y répondre. Laissez celui-ci vide si la question est hors sujet. Le fichier remplace le précédent.",
+  "Each row has the start of an hour or half hour, and the calls that were offered.":
+    "Chaque ligne contient le début d’une heure ou d’une demi-heure, et les appels présentés.",
   "Each run asks these questions, and shows how many of them get the right article.":
     "Chaque exécution pose ces questions et indique combien obtiennent le bon article.",
   "Edit as TOML": "Modifier en TOML",
@@ -269,6 +285,7 @@ export const catalogue: typeof es = {
   Enforce: "Appliquer",
   "Enter a whole number, 0 or more.": "Saisissez un nombre entier, 0 ou plus.",
   "Enter at the provider": "À saisir chez le fournisseur",
+  "Erlang A, with a patience of {0}": "Erlang A, avec une patience de {0}",
   Events: "Événements",
   "Every agent": "Tous les agents",
   "Every agent is in this team, because the queue can do without skills.":
@@ -293,6 +310,7 @@ export const catalogue: typeof es = {
     "Pour les numéros écrits sans indicatif de pays.",
   "Forbid predictive dialling": "Interdire la numérotation prédictive",
   Forced: "Forcée",
+  "Forecast error": "Erreur de prévision",
   "Form of address": "Registre de politesse",
   Formal: "Vouvoiement",
   "Format of replies": "Format des réponses",
@@ -338,11 +356,14 @@ export const catalogue: typeof es = {
   If: "Si",
   "If it fails, go to": "En cas d’échec, aller à",
   Image: "Image",
+  "Import history": "Importer l’historique",
   "Import older mail (days)": "Importer les anciens e-mails (jours)",
   "Import questions": "Importer des questions",
   "Import your contacts": "Importez vos contacts",
+  "Imported calls: {0}, from {1} to {2}.": "Appels importés : {0}, du {1} au {2}.",
   "Imported questions: {0}": "Questions importées : {0}",
   "In chats (seconds)": "Par chat (secondes)",
+  "In each team's own time": "À l’heure locale de chaque équipe",
   "In the EU, customers must be told that it is automatic.":
     "Dans l’UE, les clients doivent être informés que c’est automatique.",
   "In the last 7 days": "Ces 7 derniers jours",
@@ -384,6 +405,7 @@ export const catalogue: typeof es = {
     "Son nom et son port, tels qu’indiqués par votre fournisseur.",
   "Its reply contains": "Sa réponse contient",
   "Its reply does not contain": "Sa réponse ne contient pas",
+  "Its shifts that have not begun are replaced.": "Ses vacations non commencées sont remplacées.",
   "JSON key of the service account": "Clé JSON du compte de service",
   "Joins in after (seconds)": "S’ajoute après (secondes)",
   "Keep as a draft": "Conserver comme brouillon",
@@ -419,6 +441,7 @@ export const catalogue: typeof es = {
   "Mailbox for unseen replies": "Boîte e-mail pour les réponses non vues",
   "Make a backup": "Faites une sauvegarde",
   "Make a test call": "Passer un appel de test",
+  "Make an exception": "Faire une exception",
   "Mark of a generated answer": "Mention d’une réponse générée",
   "Mark the call as spam": "Marquer comme spam",
   "Mask IBANs in messages and notes": "Masquer les IBAN dans les messages et les notes",
@@ -437,7 +460,9 @@ export const catalogue: typeof es = {
     "Microsoft 365 et Gmail l’exigent à la place d’un mot de passe.",
   Minors: "Mineurs",
   Minutes: "Minutes",
+  "Minutes of each row": "Minutes par ligne",
   "Minutes without activity": "Minutes sans activité",
+  "Missing agents, at most": "Agents manquants, au maximum",
   "Mistaken for": "Confondu avec",
   Month: "Mois",
   "Most SMS segments that a user may send in a day":
@@ -459,6 +484,8 @@ export const catalogue: typeof es = {
   "Move {0} up": "Monter {0}",
   "Names of the digits, from zero": "Noms des chiffres, à partir de zéro",
   "National do-not-call registry": "Registre national d’opposition",
+  Needed: "Besoin",
+  "Needed hours": "Heures nécessaires",
   "Needs attention": "À vérifier",
   Negations: "Négations",
   "Negative words": "Mots négatifs",
@@ -481,9 +508,11 @@ export const catalogue: typeof es = {
   "No key": "Aucune touche",
   "No offers of": "Ne pas proposer",
   "No question is unanswered": "Aucune question sans réponse",
+  "No queue has had calls": "Aucune file n’a reçu d’appels",
   "No, change the current one": "Non, modifier l’actuel",
   "Nobody can answer. Give an agent the skills, or ask for fewer.":
     "Personne ne peut répondre. Attribuez les compétences à un agent, ou exigez-en moins.",
+  "Nobody was rostered or has worked": "Personne n’a été planifié ni n’a travaillé",
   "Not used": "Non utilisé",
   "Nothing has been changed yet": "Rien n’a encore été modifié",
   "Nothing uses these hours yet, so they have no effect.":
@@ -502,6 +531,7 @@ export const catalogue: typeof es = {
   "On calls (seconds)": "Par téléphone (secondes)",
   "On in {0} channels": "Activé sur {0} {0, plural, one {canal} many {canaux} other {canaux}}",
   "On in: {0}": "Activé sur : {0}",
+  "On leave": "En congé",
   "On target": "Objectif atteint",
   "One row for each item of": "Une ligne par élément de",
   "Only an administrator can see and publish this.":
@@ -518,6 +548,7 @@ export const catalogue: typeof es = {
   "Open a new case": "Ouvrir un nouveau dossier",
   "Open now": "Actuellement ouvert",
   "Open the report": "Ouvrir le rapport",
+  "Order of dates": "Ordre des dates",
   "Order tracking": "Suivi de commande",
   "Otherwise a caller who chose German needs an agent with the skill lang.de.":
     "Sinon, un appelant qui a choisi l’allemand a besoin d’un agent ayant la compétence lang.de.",
@@ -532,6 +563,7 @@ export const catalogue: typeof es = {
   "Pause before the next attempt (minutes)": "Pause avant la prochaine tentative (minutes)",
   "Pause this rule": "Suspendre cette règle",
   Paused: "Suspendue",
+  "Peak time": "Heure de pointe",
   "Pending or snoozed: {0}": "En attente ou reportées : {0}",
   "Phone menu": "Menu vocal",
   "Phone number ID": "ID du numéro de téléphone",
@@ -539,6 +571,7 @@ export const catalogue: typeof es = {
   Phrases: "Phrases",
   "Phrases and handover": "Phrases et passage à un agent",
   "Plain text": "Texte brut",
+  "Planned: {0}": "Prévu : {0}",
   "Play it in all languages, one after the other":
     "Le diffuser dans toutes les langues, l’une après l’autre",
   "Play the prompt (times)": "Diffusions du guide vocal",
@@ -606,6 +639,9 @@ export const catalogue: typeof es = {
   "Ring for (seconds)": "Durée de sonnerie (secondes)",
   "Roll back": "Revenir en arrière",
   "Rolled back": "Annulée",
+  "Roster this week": "Planifier cette semaine",
+  Rostered: "Planifié",
+  "Rostered hours": "Heures planifiées",
   "Rostered time that is lost to breaks, training and illness.":
     "Temps planifié perdu en pauses, formations et maladies.",
   "Route by subject": "Acheminer selon l’objet",
@@ -649,6 +685,8 @@ export const catalogue: typeof es = {
   "Set variables": "Définir des variables",
   "Set your opening hours": "Définissez vos horaires d’ouverture",
   "Sets it to “{0}”.": "Définit la valeur sur « {0} ».",
+  "Shifts on these days are removed, unless they have begun.":
+    "Les vacations de ces jours sont retirées, sauf si elles ont commencé.",
   "Show as TOML": "Afficher en TOML",
   "Show it in the navigation": "Afficher dans la navigation",
   "Show the answers": "Afficher les réponses",
@@ -664,6 +702,8 @@ export const catalogue: typeof es = {
   Skipped: "Passé",
   "Somebody else has changed this meanwhile.":
     "Quelqu’un d’autre a modifié cet élément entre-temps.",
+  "Somebody else has changed this roster. Check it, and try again.":
+    "Quelqu’un d’autre a modifié ce planning. Vérifiez-le, puis réessayez.",
   "Somebody else has deleted this meanwhile.":
     "Quelqu’un d’autre a supprimé cet élément entre-temps.",
   "Somebody has published a change since this draft. Save it again, or discard it.":
@@ -775,6 +815,8 @@ export const catalogue: typeof es = {
   "This address is private. Ask your operator to allow it.":
     "Cette adresse est privée. Demandez à votre exploitant de l’autoriser.",
   "This deletes the draft of {0}.": "Cela supprime le brouillon de {0}.",
+  "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
+    "Cela supprime l’historique importé de {0}, avec ses appels : {1}. Les tickets sont conservés.",
   "This deletes the imported questions.": "Cela supprime les questions importées.",
   "This is a draft, which customers do not see yet.":
     "Ceci est un brouillon, que les clients ne voient pas encore.",
@@ -811,6 +853,8 @@ export const catalogue: typeof es = {
   "URL of the voice app": "URL de l’application vocale",
   Unanswered: "Sans réponse",
   "Unanswered questions": "Questions sans réponse",
+  Uncovered: "Non couvert",
+  "Uncovered half hours": "Demi-heures non couvertes",
   Unknown: "Inconnu",
   "Until the case has the status": "Jusqu’à ce que le dossier ait le statut",
   "Upload a sound file": "Charger un fichier son",
@@ -834,6 +878,7 @@ export const catalogue: typeof es = {
   "Visitors who leave get no reply. Add a mailbox, and choose it under Visitors.":
     "Les visiteurs qui partent ne reçoivent pas de réponse. Ajoutez une boîte e-mail, puis choisissez-la dans Visiteurs.",
   Vocabulary: "Vocabulaire",
+  "Volume in each half hour": "Volume par demi-heure",
   "Wait for the last agent (seconds)": "Attendre le dernier agent (secondes)",
   "Waiting in {0}: {1}.": "En attente dans {0} : {1}.",
   "Web chat": "Chat web",
@@ -889,6 +934,8 @@ export const catalogue: typeof es = {
   "Words that link a value": "Mots qui introduisent une valeur",
   "Words that name a harmless value": "Mots qui désignent une valeur anodine",
   "Work at the same time": "Travail simultané",
+  "Worked in shifts": "Travail en vacation",
+  "Worked outside": "Travail hors vacation",
   "Wrap-up time (seconds)": "Durée du post-appel (secondes)",
   "Write a JSON object, such as {0}": "Saisissez un objet JSON, par exemple {0}",
   "Write an article": "Rédiger un article",

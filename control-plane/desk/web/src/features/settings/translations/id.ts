@@ -29,6 +29,8 @@ export const catalogue: typeof es = {
   "A customer asks for it": "Pelanggan memintanya",
   "A customer of {0} in {1} has waited for {2}.": "Pelanggan {0} di {1} telah menunggu selama {2}.",
   "A customer writes": "Pelanggan mengirim pesan",
+  "A forecast needs a week of calls, or their imported history.":
+    "Prakiraan memerlukan data panggilan seminggu, atau riwayatnya yang diimpor.",
   "A free agent gets it at once": "Agen yang tersedia langsung mendapatkannya",
   "A group without skills has every agent. A later group joins in after its delay.":
     "Grup tanpa keahlian mencakup semua agen. Grup berikutnya bergabung setelah jedanya.",
@@ -53,6 +55,7 @@ export const catalogue: typeof es = {
   "Action: {0}": "Tindakan: {0}",
   Actions: "Tindakan",
   Active: "Aktif",
+  Actual: "Aktual",
   "Add a group": "Tambah grup",
   "Add a holiday": "Tambah hari libur",
   "Add a key": "Tambah tombol",
@@ -61,6 +64,7 @@ export const catalogue: typeof es = {
   "Add a step after this one": "Tambah langkah setelah ini",
   "Add a test": "Tambah pengujian",
   "Add a turn": "Tambah giliran",
+  "Add hours after a break": "Tambah jam setelah istirahat",
   "Add more steps": "Tambah langkah lagi",
   "Add opening hours, and then choose them in a queue or a phone menu.":
     "Tambahkan jam operasional, lalu pilih di antrean atau menu telepon.",
@@ -71,6 +75,7 @@ export const catalogue: typeof es = {
   "Add your queues": "Tambahkan antrean Anda",
   "Adds an empty entry.": "Menambahkan entri kosong.",
   "Adds “{0}”.": "Menambahkan “{0}”.",
+  Adherence: "Ketaatan jadwal",
   Adults: "Dewasa",
   Advanced: "Lanjutan",
   "After a finished request": "Setelah permintaan selesai",
@@ -79,7 +84,9 @@ export const catalogue: typeof es = {
   "After an outage": "Setelah gangguan",
   "After the call": "Setelah panggilan",
   "After the conversation, go to": "Setelah percakapan, lanjut ke",
+  "Agent hours": "Jam kerja agen",
   "Agentless: plays a message": "Tanpa agen: memutar pesan",
+  "Agents at the peak": "Agen saat puncak",
   "Agents take it from Unassigned": "Agen mengambilnya dari Belum ditugaskan",
   "All ring at once.": "Semua berdering bersamaan.",
   "Also agents who do not speak the customer's language":
@@ -125,6 +132,7 @@ export const catalogue: typeof es = {
   "Assign a phone number": "Tetapkan nomor telepon",
   "Assign {0}": "Tugaskan {0}",
   Assignment: "Penugasan",
+  Assumed: "Asumsi",
   "At any hour within (minutes)": "Pada jam berapa pun dalam (menit)",
   "At risk": "Berisiko",
   "Attempts for each lead": "Percobaan per prospek",
@@ -157,6 +165,7 @@ export const catalogue: typeof es = {
   "Button for no": "Tombol untuk tidak",
   "Button for yes": "Tombol untuk ya",
   Buttons: "Tombol",
+  "By day": "Per hari",
   "By default, pictures, recordings and documents. An empty list turns uploads off.":
     "Bawaannya gambar, rekaman, dan dokumen. Daftar kosong menonaktifkan unggahan.",
   "By e-mail (seconds)": "Lewat email (detik)",
@@ -191,6 +200,7 @@ export const catalogue: typeof es = {
     "Chat mencakup SMS dan aplikasi pesan. Pesan suara tidak pernah menahan panggilan.",
   Checking: "Memeriksa",
   Choices: "Pilihan",
+  "Choose a day to change its shift or leave.": "Pilih hari untuk mengubah shift atau cutinya.",
   "Choose a menu": "Pilih menu",
   "Choose an agent.": "Pilih agen.",
   "Choose when you answer, and add your holidays.":
@@ -221,15 +231,18 @@ export const catalogue: typeof es = {
   "Corrects the calendar after the moon sighting, such as 1448-09 and 2027-02-09.":
     "Mengoreksi kalender sesuai rukyat hilal, misalnya 1448-09 dan 2027-02-09.",
   "Count as an answering machine": "Anggap sebagai mesin penjawab",
+  Covered: "Terpenuhi",
   "Customers wait while no agent fits (seconds)":
     "Pelanggan menunggu tanpa agen yang cocok (detik)",
   "Damaged goods": "Barang rusak",
   "Data and actions": "Data dan tindakan",
   "Data region": "Wilayah data",
+  Date: "Tanggal",
   Days: "Hari",
   Declined: "Ditolak",
   Default: "Bawaan",
   "Delete after (days)": "Hapus setelah (hari)",
+  "Delete history": "Hapus riwayat",
   "Delete step": "Hapus langkah",
   "Delete the step {0}?": "Hapus langkah {0}?",
   Deleted: "Dihapus",
@@ -245,6 +258,8 @@ export const catalogue: typeof es = {
     "Masing-masing mendapat tautan masuk, peran, dan keahlian.",
   "Each row has a question, and the article that should answer it. Leave that empty if the question is off-topic. The file replaces the earlier one.":
     "Tiap baris berisi pertanyaan dan artikel yang seharusnya menjawabnya. Kosongkan artikel jika pertanyaannya di luar topik. File ini menggantikan file sebelumnya.",
+  "Each row has the start of an hour or half hour, and the calls that were offered.":
+    "Tiap baris berisi awal periode satu jam atau setengah jam, dan jumlah panggilan yang masuk.",
   "Each run asks these questions, and shows how many of them get the right article.":
     "Tiap pengujian mengajukan pertanyaan ini, dan menunjukkan berapa yang mendapat artikel yang tepat.",
   "Edit as TOML": "Edit sebagai TOML",
@@ -265,6 +280,7 @@ export const catalogue: typeof es = {
   Enforce: "Berlakukan",
   "Enter a whole number, 0 or more.": "Masukkan bilangan bulat, 0 atau lebih.",
   "Enter at the provider": "Masukkan di penyedia",
+  "Erlang A, with a patience of {0}": "Erlang A, dengan toleransi tunggu {0}",
   Events: "Peristiwa",
   "Every agent": "Semua agen",
   "Every agent is in this team, because the queue can do without skills.":
@@ -288,6 +304,7 @@ export const catalogue: typeof es = {
     "Untuk nomor yang ditulis tanpa kode negara.",
   "Forbid predictive dialling": "Larang panggilan prediktif",
   Forced: "Dipaksakan",
+  "Forecast error": "Galat prakiraan",
   "Form of address": "Bentuk sapaan",
   Formal: "Formal",
   "Format of replies": "Format balasan",
@@ -333,11 +350,14 @@ export const catalogue: typeof es = {
   If: "Jika",
   "If it fails, go to": "Jika gagal, lanjut ke",
   Image: "Gambar",
+  "Import history": "Impor riwayat",
   "Import older mail (days)": "Impor email lama (hari)",
   "Import questions": "Impor pertanyaan",
   "Import your contacts": "Impor kontak Anda",
+  "Imported calls: {0}, from {1} to {2}.": "Panggilan yang diimpor: {0}, dari {1} sampai {2}.",
   "Imported questions: {0}": "Pertanyaan yang diimpor: {0}",
   "In chats (seconds)": "Dalam chat (detik)",
+  "In each team's own time": "Menurut waktu setempat tiap tim",
   "In the EU, customers must be told that it is automatic.":
     "Di Uni Eropa, pelanggan wajib diberi tahu bahwa ini otomatis.",
   "In the last 7 days": "Dalam 7 hari terakhir",
@@ -378,6 +398,7 @@ export const catalogue: typeof es = {
     "Nama dan port-nya, sesuai yang diberikan penyedia Anda.",
   "Its reply contains": "Balasannya memuat",
   "Its reply does not contain": "Balasannya tidak memuat",
+  "Its shifts that have not begun are replaced.": "Shift-nya yang belum dimulai akan diganti.",
   "JSON key of the service account": "Kunci JSON akun layanan",
   "Joins in after (seconds)": "Bergabung setelah (detik)",
   "Keep as a draft": "Pertahankan sebagai draf",
@@ -412,6 +433,7 @@ export const catalogue: typeof es = {
   "Mailbox for unseen replies": "Kotak surat untuk balasan yang belum dilihat",
   "Make a backup": "Buat cadangan",
   "Make a test call": "Lakukan panggilan uji",
+  "Make an exception": "Buat pengecualian",
   "Mark of a generated answer": "Penanda jawaban buatan model",
   "Mark the call as spam": "Tandai sebagai spam",
   "Mask IBANs in messages and notes": "Samarkan IBAN dalam pesan dan catatan",
@@ -431,7 +453,9 @@ export const catalogue: typeof es = {
     "Microsoft 365 dan Gmail memerlukannya sebagai ganti kata sandi.",
   Minors: "Anak di bawah umur",
   Minutes: "Menit",
+  "Minutes of each row": "Menit per baris",
   "Minutes without activity": "Menit tanpa aktivitas",
+  "Missing agents, at most": "Kekurangan agen, maksimal",
   "Mistaken for": "Tertukar dengan",
   Month: "Bulan",
   "Most SMS segments that a user may send in a day": "Maks. segmen SMS per pengguna per hari",
@@ -451,6 +475,8 @@ export const catalogue: typeof es = {
   "Move {0} up": "Naikkan {0}",
   "Names of the digits, from zero": "Nama angka, mulai dari nol",
   "National do-not-call registry": "Registri jangan-telepon nasional",
+  Needed: "Dibutuhkan",
+  "Needed hours": "Jam dibutuhkan",
   "Needs attention": "Perlu perhatian",
   Negations: "Kata ingkar",
   "Negative words": "Kata negatif",
@@ -473,9 +499,11 @@ export const catalogue: typeof es = {
   "No key": "Tanpa tombol",
   "No offers of": "Jangan tawarkan",
   "No question is unanswered": "Tidak ada pertanyaan yang belum terjawab",
+  "No queue has had calls": "Belum ada antrean yang menerima panggilan",
   "No, change the current one": "Tidak, ubah yang sekarang",
   "Nobody can answer. Give an agent the skills, or ask for fewer.":
     "Tidak ada yang dapat menjawab. Berikan keahliannya kepada agen, atau kurangi syaratnya.",
+  "Nobody was rostered or has worked": "Tidak ada yang dijadwalkan atau bekerja",
   "Not used": "Tidak dipakai",
   "Nothing has been changed yet": "Belum ada yang diubah",
   "Nothing uses these hours yet, so they have no effect.":
@@ -494,6 +522,7 @@ export const catalogue: typeof es = {
   "On calls (seconds)": "Dalam panggilan (detik)",
   "On in {0} channels": "Aktif di {0} saluran",
   "On in: {0}": "Aktif di: {0}",
+  "On leave": "Sedang cuti",
   "On target": "Sesuai target",
   "One row for each item of": "Satu baris untuk tiap item dari",
   "Only an administrator can see and publish this.":
@@ -510,6 +539,7 @@ export const catalogue: typeof es = {
   "Open a new case": "Buka kasus baru",
   "Open now": "Sedang buka",
   "Open the report": "Buka laporan",
+  "Order of dates": "Urutan tanggal",
   "Order tracking": "Pelacakan pesanan",
   "Otherwise a caller who chose German needs an agent with the skill lang.de.":
     "Jika tidak, penelepon yang memilih bahasa Jerman memerlukan agen dengan keahlian lang.de.",
@@ -524,6 +554,7 @@ export const catalogue: typeof es = {
   "Pause before the next attempt (minutes)": "Jeda sebelum percobaan berikutnya (menit)",
   "Pause this rule": "Jeda aturan ini",
   Paused: "Dijeda",
+  "Peak time": "Waktu puncak",
   "Pending or snoozed: {0}": "Tertunda atau ditunda: {0}",
   "Phone menu": "Menu telepon",
   "Phone number ID": "ID nomor telepon",
@@ -531,6 +562,7 @@ export const catalogue: typeof es = {
   Phrases: "Frasa",
   "Phrases and handover": "Frasa dan penyerahan ke agen",
   "Plain text": "Teks biasa",
+  "Planned: {0}": "Direncanakan: {0}",
   "Play it in all languages, one after the other": "Putar dalam semua bahasa, berurutan",
   "Play the prompt (times)": "Putar pesan pemandu (kali)",
   "Please wait…": "Harap tunggu…",
@@ -598,6 +630,9 @@ export const catalogue: typeof es = {
   "Ring for (seconds)": "Berdering selama (detik)",
   "Roll back": "Kembalikan",
   "Rolled back": "Dikembalikan",
+  "Roster this week": "Jadwalkan minggu ini",
+  Rostered: "Terjadwal",
+  "Rostered hours": "Jam terjadwal",
   "Rostered time that is lost to breaks, training and illness.":
     "Waktu terjadwal yang hilang karena istirahat, pelatihan, dan sakit.",
   "Route by subject": "Rutekan menurut subjek",
@@ -641,6 +676,8 @@ export const catalogue: typeof es = {
   "Set variables": "Atur variabel",
   "Set your opening hours": "Atur jam operasional Anda",
   "Sets it to “{0}”.": "Mengaturnya menjadi “{0}”.",
+  "Shifts on these days are removed, unless they have begun.":
+    "Shift pada hari-hari ini dihapus, kecuali yang sudah dimulai.",
   "Show as TOML": "Tampilkan sebagai TOML",
   "Show it in the navigation": "Tampilkan di navigasi",
   "Show the answers": "Tampilkan jawaban",
@@ -655,6 +692,8 @@ export const catalogue: typeof es = {
   "Since {0}": "Sejak {0}",
   Skipped: "Dilewati",
   "Somebody else has changed this meanwhile.": "Orang lain telah mengubahnya sementara itu.",
+  "Somebody else has changed this roster. Check it, and try again.":
+    "Orang lain telah mengubah jadwal ini. Periksa, lalu coba lagi.",
   "Somebody else has deleted this meanwhile.": "Orang lain telah menghapusnya sementara itu.",
   "Somebody has published a change since this draft. Save it again, or discard it.":
     "Ada perubahan yang diterbitkan sejak draf ini. Simpan lagi, atau buang drafnya.",
@@ -760,6 +799,8 @@ export const catalogue: typeof es = {
   "This address is private. Ask your operator to allow it.":
     "Alamat ini privat. Minta pengelola sistem Anda mengizinkannya.",
   "This deletes the draft of {0}.": "Ini menghapus draf {0}.",
+  "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
+    "Ini menghapus riwayat impor {0}, beserta panggilannya: {1}. Tiket tetap ada.",
   "This deletes the imported questions.": "Ini menghapus pertanyaan yang diimpor.",
   "This is a draft, which customers do not see yet.":
     "Ini draf yang belum terlihat oleh pelanggan.",
@@ -793,6 +834,8 @@ export const catalogue: typeof es = {
   "URL of the voice app": "URL aplikasi suara",
   Unanswered: "Belum terjawab",
   "Unanswered questions": "Pertanyaan belum terjawab",
+  Uncovered: "Tak terpenuhi",
+  "Uncovered half hours": "Slot setengah jam tak terpenuhi",
   Unknown: "Tidak diketahui",
   "Until the case has the status": "Sampai kasus berstatus",
   "Upload a sound file": "Unggah file suara",
@@ -816,6 +859,7 @@ export const catalogue: typeof es = {
   "Visitors who leave get no reply. Add a mailbox, and choose it under Visitors.":
     "Pengunjung yang pergi tidak mendapat balasan. Tambahkan kotak surat, lalu pilih di Pengunjung.",
   Vocabulary: "Kosakata",
+  "Volume in each half hour": "Volume per setengah jam",
   "Wait for the last agent (seconds)": "Tunggu agen terakhir (detik)",
   "Waiting in {0}: {1}.": "Menunggu di {0}: {1}.",
   "Web chat": "Chat web",
@@ -870,6 +914,8 @@ export const catalogue: typeof es = {
   "Words that link a value": "Kata penghubung nilai",
   "Words that name a harmless value": "Kata penanda nilai yang tidak sensitif",
   "Work at the same time": "Pekerjaan bersamaan",
+  "Worked in shifts": "Kerja dalam shift",
+  "Worked outside": "Kerja di luar shift",
   "Wrap-up time (seconds)": "Waktu wrap-up (detik)",
   "Write a JSON object, such as {0}": "Tulis objek JSON, misalnya {0}",
   "Write an article": "Tulis artikel",

@@ -30,6 +30,8 @@ export const catalogue: typeof es = {
   "A customer asks for it": "Um cliente pede",
   "A customer of {0} in {1} has waited for {2}.": "Um cliente de {0} em {1} espera há {2}.",
   "A customer writes": "Um cliente escreve",
+  "A forecast needs a week of calls, or their imported history.":
+    "A previsão exige uma semana de chamadas ou o histórico importado delas.",
   "A free agent gets it at once": "Um agente livre a recebe imediatamente",
   "A group without skills has every agent. A later group joins in after its delay.":
     "Um grupo sem habilidades inclui todos os agentes. Um grupo posterior entra após seu tempo de espera.",
@@ -56,6 +58,7 @@ export const catalogue: typeof es = {
   "Action: {0}": "Ação: {0}",
   Actions: "Ações",
   Active: "Ativa",
+  Actual: "Realizado",
   "Add a group": "Adicionar grupo",
   "Add a holiday": "Adicionar feriado",
   "Add a key": "Adicionar tecla",
@@ -64,6 +67,7 @@ export const catalogue: typeof es = {
   "Add a step after this one": "Adicionar etapa após esta",
   "Add a test": "Adicionar teste",
   "Add a turn": "Adicionar interação",
+  "Add hours after a break": "Adicionar horário após um intervalo",
   "Add more steps": "Adicionar mais etapas",
   "Add opening hours, and then choose them in a queue or a phone menu.":
     "Adicione um horário de atendimento e depois escolha-o em uma fila ou em um menu de URA.",
@@ -74,6 +78,7 @@ export const catalogue: typeof es = {
   "Add your queues": "Adicione suas filas",
   "Adds an empty entry.": "Adiciona uma entrada vazia.",
   "Adds “{0}”.": "Adiciona “{0}”.",
+  Adherence: "Aderência",
   Adults: "Adultos",
   Advanced: "Avançado",
   "After a finished request": "Após uma solicitação concluída",
@@ -82,7 +87,9 @@ export const catalogue: typeof es = {
   "After an outage": "Após uma indisponibilidade",
   "After the call": "Após a chamada",
   "After the conversation, go to": "Após a conversa, ir para",
+  "Agent hours": "Horas de agente",
   "Agentless: plays a message": "Sem agente: reproduz uma mensagem",
+  "Agents at the peak": "Agentes no pico",
   "Agents take it from Unassigned": "Os agentes a pegam em Não atribuídas",
   "All ring at once.": "Todos tocam ao mesmo tempo.",
   "Also agents who do not speak the customer's language":
@@ -128,6 +135,7 @@ export const catalogue: typeof es = {
   "Assign a phone number": "Atribua um número de telefone",
   "Assign {0}": "Atribuir {0}",
   Assignment: "Atribuição",
+  Assumed: "Estimado",
   "At any hour within (minutes)": "A qualquer hora em até (minutos)",
   "At risk": "Em risco",
   "Attempts for each lead": "Tentativas por lead",
@@ -160,6 +168,7 @@ export const catalogue: typeof es = {
   "Button for no": "Botão de não",
   "Button for yes": "Botão de sim",
   Buttons: "Botões",
+  "By day": "Por dia",
   "By default, pictures, recordings and documents. An empty list turns uploads off.":
     "Por padrão, imagens, gravações e documentos. Uma lista vazia desativa o envio de arquivos.",
   "By e-mail (seconds)": "Por e-mail (segundos)",
@@ -195,6 +204,8 @@ export const catalogue: typeof es = {
     "Chats incluem SMS e mensageiros. Uma mensagem de voz nunca impede que as chamadas toquem.",
   Checking: "Verificando",
   Choices: "Opções",
+  "Choose a day to change its shift or leave.":
+    "Escolha um dia para alterar o turno ou a ausência.",
   "Choose a menu": "Escolha um menu",
   "Choose an agent.": "Escolha um agente.",
   "Choose when you answer, and add your holidays.":
@@ -225,15 +236,18 @@ export const catalogue: typeof es = {
   "Corrects the calendar after the moon sighting, such as 1448-09 and 2027-02-09.":
     "Corrige o calendário após o avistamento da lua, como 1448-09 e 2027-02-09.",
   "Count as an answering machine": "Contar como secretária eletrônica",
+  Covered: "Cobertura",
   "Customers wait while no agent fits (seconds)":
     "Clientes aguardam sem agente compatível (segundos)",
   "Damaged goods": "Produto danificado",
   "Data and actions": "Dados e ações",
   "Data region": "Região dos dados",
+  Date: "Data",
   Days: "Dias",
   Declined: "Recusado",
   Default: "Padrão",
   "Delete after (days)": "Excluir após (dias)",
+  "Delete history": "Excluir histórico",
   "Delete step": "Excluir etapa",
   "Delete the step {0}?": "Excluir a etapa {0}?",
   Deleted: "Excluído",
@@ -249,6 +263,8 @@ export const catalogue: typeof es = {
     "Cada um recebe um link de acesso, uma função e habilidades.",
   "Each row has a question, and the article that should answer it. Leave that empty if the question is off-topic. The file replaces the earlier one.":
     "Cada linha tem uma pergunta e o artigo que deve respondê-la. Deixe o artigo em branco se a pergunta for fora do tema. O arquivo substitui o anterior.",
+  "Each row has the start of an hour or half hour, and the calls that were offered.":
+    "Cada linha tem o início de uma hora ou meia hora e as chamadas recebidas.",
   "Each run asks these questions, and shows how many of them get the right article.":
     "Cada execução faz estas perguntas e mostra quantas recebem o artigo certo.",
   "Edit as TOML": "Editar como TOML",
@@ -269,6 +285,7 @@ export const catalogue: typeof es = {
   Enforce: "Aplicar",
   "Enter a whole number, 0 or more.": "Digite um número inteiro, 0 ou maior.",
   "Enter at the provider": "Informar no provedor",
+  "Erlang A, with a patience of {0}": "Erlang A, com paciência de {0}",
   Events: "Eventos",
   "Every agent": "Todos os agentes",
   "Every agent is in this team, because the queue can do without skills.":
@@ -293,6 +310,7 @@ export const catalogue: typeof es = {
     "Para números escritos sem código de país.",
   "Forbid predictive dialling": "Proibir discagem preditiva",
   Forced: "Forçada",
+  "Forecast error": "Erro de previsão",
   "Form of address": "Forma de tratamento",
   Formal: "Formal",
   "Format of replies": "Formato das respostas",
@@ -338,11 +356,14 @@ export const catalogue: typeof es = {
   If: "Se",
   "If it fails, go to": "Se falhar, ir para",
   Image: "Imagem",
+  "Import history": "Importar histórico",
   "Import older mail (days)": "Importar e-mails antigos (dias)",
   "Import questions": "Importar perguntas",
   "Import your contacts": "Importe seus contatos",
+  "Imported calls: {0}, from {1} to {2}.": "Chamadas importadas: {0}, de {1} a {2}.",
   "Imported questions: {0}": "Perguntas importadas: {0}",
   "In chats (seconds)": "Em chats (segundos)",
+  "In each team's own time": "No horário local de cada equipe",
   "In the EU, customers must be told that it is automatic.":
     "Na UE, os clientes devem ser informados de que o atendimento é automático.",
   "In the last 7 days": "Nos últimos 7 dias",
@@ -383,6 +404,8 @@ export const catalogue: typeof es = {
     "Nome e porta, como informados pelo seu provedor.",
   "Its reply contains": "A resposta contém",
   "Its reply does not contain": "A resposta não contém",
+  "Its shifts that have not begun are replaced.":
+    "Os turnos que ainda não começaram são substituídos.",
   "JSON key of the service account": "Chave JSON da conta de serviço",
   "Joins in after (seconds)": "Entra após (segundos)",
   "Keep as a draft": "Manter como rascunho",
@@ -418,6 +441,7 @@ export const catalogue: typeof es = {
   "Mailbox for unseen replies": "Caixa de e-mail para respostas não vistas",
   "Make a backup": "Faça um backup",
   "Make a test call": "Fazer chamada de teste",
+  "Make an exception": "Abrir uma exceção",
   "Mark of a generated answer": "Indicação de resposta gerada",
   "Mark the call as spam": "Marcar como spam",
   "Mask IBANs in messages and notes": "Mascarar IBANs em mensagens e notas",
@@ -436,7 +460,9 @@ export const catalogue: typeof es = {
     "O Microsoft 365 e o Gmail exigem isto em vez de senha.",
   Minors: "Menores de idade",
   Minutes: "Minutos",
+  "Minutes of each row": "Minutos de cada linha",
   "Minutes without activity": "Minutos sem atividade",
+  "Missing agents, at most": "Déficit máximo de agentes",
   "Mistaken for": "Confundido com",
   Month: "Mês",
   "Most SMS segments that a user may send in a day":
@@ -458,6 +484,8 @@ export const catalogue: typeof es = {
   "Move {0} up": "Mover {0} para cima",
   "Names of the digits, from zero": "Nomes dos dígitos, a partir de zero",
   "National do-not-call registry": "Cadastro nacional Não Perturbe",
+  Needed: "Necessário",
+  "Needed hours": "Horas necessárias",
   "Needs attention": "Requer atenção",
   Negations: "Negações",
   "Negative words": "Palavras negativas",
@@ -480,9 +508,11 @@ export const catalogue: typeof es = {
   "No key": "Sem tecla",
   "No offers of": "Sem ofertas de",
   "No question is unanswered": "Nenhuma pergunta está sem resposta",
+  "No queue has had calls": "Nenhuma fila recebeu chamadas",
   "No, change the current one": "Não, alterar o atual",
   "Nobody can answer. Give an agent the skills, or ask for fewer.":
     "Ninguém pode atender. Atribua as habilidades a um agente ou exija menos.",
+  "Nobody was rostered or has worked": "Ninguém foi escalado nem trabalhou",
   "Not used": "Não usado",
   "Nothing has been changed yet": "Nada foi alterado ainda",
   "Nothing uses these hours yet, so they have no effect.":
@@ -501,6 +531,7 @@ export const catalogue: typeof es = {
   "On calls (seconds)": "Em chamadas (segundos)",
   "On in {0} channels": "Ligado em {0} {0, plural, one {canal} many {canais} other {canais}}",
   "On in: {0}": "Ligado em: {0}",
+  "On leave": "De folga",
   "On target": "Na meta",
   "One row for each item of": "Uma linha para cada item de",
   "Only an administrator can see and publish this.":
@@ -517,6 +548,7 @@ export const catalogue: typeof es = {
   "Open a new case": "Abrir novo caso",
   "Open now": "Aberto agora",
   "Open the report": "Abrir o relatório",
+  "Order of dates": "Ordem das datas",
   "Order tracking": "Rastreamento de pedidos",
   "Otherwise a caller who chose German needs an agent with the skill lang.de.":
     "Caso contrário, quem escolheu alemão precisa de um agente com a habilidade lang.de.",
@@ -531,6 +563,7 @@ export const catalogue: typeof es = {
   "Pause before the next attempt (minutes)": "Pausa antes da próxima tentativa (minutos)",
   "Pause this rule": "Pausar esta regra",
   Paused: "Pausada",
+  "Peak time": "Horário de pico",
   "Pending or snoozed: {0}": "Pendentes ou adiadas: {0}",
   "Phone menu": "Menu de URA",
   "Phone number ID": "ID do número de telefone",
@@ -538,6 +571,7 @@ export const catalogue: typeof es = {
   Phrases: "Frases",
   "Phrases and handover": "Frases e transbordo",
   "Plain text": "Texto simples",
+  "Planned: {0}": "Planejado: {0}",
   "Play it in all languages, one after the other":
     "Reproduzir em todos os idiomas, um após o outro",
   "Play the prompt (times)": "Reproduzir a locução (vezes)",
@@ -605,6 +639,9 @@ export const catalogue: typeof es = {
   "Ring for (seconds)": "Tocar por (segundos)",
   "Roll back": "Reverter",
   "Rolled back": "Revertida",
+  "Roster this week": "Montar a escala desta semana",
+  Rostered: "Escalado",
+  "Rostered hours": "Horas escaladas",
   "Rostered time that is lost to breaks, training and illness.":
     "Tempo escalado perdido com pausas, treinamentos e doenças.",
   "Route by subject": "Rotear por assunto",
@@ -648,6 +685,8 @@ export const catalogue: typeof es = {
   "Set variables": "Definir variáveis",
   "Set your opening hours": "Defina seu horário de atendimento",
   "Sets it to “{0}”.": "Define como “{0}”.",
+  "Shifts on these days are removed, unless they have begun.":
+    "Os turnos destes dias são removidos, a menos que já tenham começado.",
   "Show as TOML": "Mostrar como TOML",
   "Show it in the navigation": "Mostrar na navegação",
   "Show the answers": "Mostrar respostas",
@@ -662,6 +701,8 @@ export const catalogue: typeof es = {
   "Since {0}": "Desde {0}",
   Skipped: "Ignorado",
   "Somebody else has changed this meanwhile.": "Outra pessoa alterou isto nesse meio-tempo.",
+  "Somebody else has changed this roster. Check it, and try again.":
+    "Outra pessoa alterou esta escala. Confira e tente novamente.",
   "Somebody else has deleted this meanwhile.": "Outra pessoa excluiu isto nesse meio-tempo.",
   "Somebody has published a change since this draft. Save it again, or discard it.":
     "Alguém publicou uma alteração depois deste rascunho. Salve-o novamente ou descarte-o.",
@@ -768,6 +809,8 @@ export const catalogue: typeof es = {
   "This address is private. Ask your operator to allow it.":
     "Este endereço é privado. Peça ao operador do sistema que o libere.",
   "This deletes the draft of {0}.": "Isto exclui o rascunho de {0}.",
+  "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
+    "Isto exclui o histórico importado de {0}, com suas chamadas: {1}. Os tickets são mantidos.",
   "This deletes the imported questions.": "Isto exclui as perguntas importadas.",
   "This is a draft, which customers do not see yet.":
     "Este é um rascunho, que os clientes ainda não veem.",
@@ -802,6 +845,8 @@ export const catalogue: typeof es = {
   "URL of the voice app": "URL do app de voz",
   Unanswered: "Sem resposta",
   "Unanswered questions": "Perguntas sem resposta",
+  Uncovered: "Sem cobertura",
+  "Uncovered half hours": "Meias horas sem cobertura",
   Unknown: "Desconhecido",
   "Until the case has the status": "Até o caso ter o status",
   "Upload a sound file": "Carregar arquivo de som",
@@ -825,6 +870,7 @@ export const catalogue: typeof es = {
   "Visitors who leave get no reply. Add a mailbox, and choose it under Visitors.":
     "Visitantes que saem ficam sem resposta. Adicione uma caixa de e-mail e escolha-a em Visitantes.",
   Vocabulary: "Vocabulário",
+  "Volume in each half hour": "Volume a cada meia hora",
   "Wait for the last agent (seconds)": "Aguardar o último agente (segundos)",
   "Waiting in {0}: {1}.": "Aguardando em {0}: {1}.",
   "Web chat": "Chat na web",
@@ -880,6 +926,8 @@ export const catalogue: typeof es = {
   "Words that link a value": "Palavras que ligam um valor",
   "Words that name a harmless value": "Palavras que indicam um valor inofensivo",
   "Work at the same time": "Trabalho simultâneo",
+  "Worked in shifts": "Trabalhado no turno",
+  "Worked outside": "Fora do turno",
   "Wrap-up time (seconds)": "Tempo de pós-atendimento (segundos)",
   "Write a JSON object, such as {0}": "Escreva um objeto JSON, como {0}",
   "Write an article": "Escrever artigo",

@@ -28,8 +28,6 @@ export const catalogue: Catalogue = {
     "Ein Flow stellt Fragen, ruft Ihre Systeme auf und eröffnet Fälle.",
   "A flow opened it.": "Von einem Flow eröffnet.",
   "A flow stopped: {0}": "Ein Flow wurde gestoppt: {0}",
-  "A forecast needs a week of calls, or their imported history.":
-    "Eine Prognose benötigt die Anrufe einer Woche oder deren importierten Verlauf.",
   "A market pack sets a country's recording notice and retention. It needs legal review.":
     "Ein Marktpaket legt Aufzeichnungshinweis und Aufbewahrung für ein Land fest. Es muss rechtlich geprüft werden.",
   "A message in {0} was not delivered.": "Eine Nachricht in {0} wurde nicht zugestellt.",
@@ -53,7 +51,6 @@ export const catalogue: Catalogue = {
   Account: "Konto",
   Action: "Aktion",
   Actions: "Aktionen",
-  Actual: "Ist",
   Add: "Hinzufügen",
   "Add a field": "Feld hinzufügen",
   "Add a name": "Namen hinzufügen",
@@ -61,24 +58,20 @@ export const catalogue: Catalogue = {
   "Add a skill": "Skill hinzufügen",
   "Add a translation": "Übersetzung hinzufügen",
   "Add an image": "Bild hinzufügen",
-  "Add hours after a break": "Zeiten nach einer Pause hinzufügen",
   "Add labels": "Labels hinzufügen",
   "Add or remove labels": "Labels hinzufügen oder entfernen",
   "Add the comment": "Kommentar hinzufügen",
   "Add to a case": "Zu einem Fall hinzufügen",
   "Add {0}": "{0} hinzufügen",
-  Adherence: "Plantreue",
   Administer: "Verwaltung",
   Administrator: "Administrator",
   "After hours": "Außerhalb der Öffnungszeiten",
   "After {0} in the queue {1}": "Nach {0} in der Warteschlange {1}",
   Agent: "Agent",
-  "Agent hours": "Agentenstunden",
   Agentless: "Ohne Agenten",
   Agents: "Agenten",
   "Agents add labels to conversations, and filter by them.":
     "Agenten versehen Konversationen mit Labels und filtern danach.",
-  "Agents at the peak": "Agenten zur Spitzenzeit",
   "Agents insert articles and saved replies, and the bot answers from them.":
     "Agenten fügen Artikel und Textbausteine ein, und der Bot antwortet daraus.",
   "Agents insert it into their messages.": "Agenten fügen ihn in ihre Nachrichten ein.",
@@ -141,7 +134,6 @@ export const catalogue: Catalogue = {
   "Assigned to {0}.": "An {0} zugewiesen.",
   Assignee: "Zuständig",
   Assist: "Assistenz",
-  Assumed: "Geschätzt",
   "At least 12 characters, such as four unrelated words.":
     "Mindestens 12 Zeichen, etwa vier Wörter ohne Zusammenhang.",
   "At least {0}": "Mindestens {0}",
@@ -171,7 +163,6 @@ export const catalogue: Catalogue = {
   "Bulk actions": "Sammelaktionen",
   "Business hours": "Geschäftszeiten",
   Busy: "Besetzt",
-  "By day": "Nach Tag",
   "CSV or Excel file": "CSV- oder Excel-Datei",
   Call: "Anruf",
   "Call a number": "Nummer anrufen",
@@ -243,8 +234,6 @@ export const catalogue: Catalogue = {
   "Choose a channel and filters under Reports, and click Save report.":
     "Wählen Sie unter „Berichte“ Kanal und Filter, und klicken Sie auf „Bericht speichern“.",
   "Choose a conversation": "Wählen Sie eine Konversation",
-  "Choose a day to change its shift or leave.":
-    "Wählen Sie einen Tag, um Schicht oder Urlaub zu ändern.",
   "Choose a queue or a colleague.": "Wählen Sie eine Warteschlange oder einen Kollegen.",
   "Choose a time in the future.": "Wählen Sie einen Zeitpunkt in der Zukunft.",
   "Choose a time…": "Zeitpunkt wählen…",
@@ -299,7 +288,6 @@ export const catalogue: Catalogue = {
   Country: "Land",
   "Country calling code": "Ländervorwahl",
   "Country of national numbers": "Land der nationalen Nummern",
-  Covered: "Abgedeckt",
   Create: "Erstellen",
   "Created by": "Erstellt von",
   Criterion: "Kriterium",
@@ -308,7 +296,6 @@ export const catalogue: Catalogue = {
   "Customer and details": "Kunde und Details",
   Daily: "Täglich",
   Dark: "Dunkel",
-  Date: "Datum",
   "Date and time": "Datum und Uhrzeit",
   Day: "Tag",
   Deadline: "Frist",
@@ -316,7 +303,6 @@ export const catalogue: Catalogue = {
   Decline: "Ablehnen",
   "Declined or withdrawn": "Verweigert oder widerrufen",
   Delete: "Löschen",
-  "Delete history": "Verlauf löschen",
   "Delete the report {0} for all supervisors?": "Den Bericht {0} für alle Supervisoren löschen?",
   "Delete the view {0}? Its conversations stay.":
     "Ansicht {0} löschen? Ihre Konversationen bleiben erhalten.",
@@ -363,8 +349,6 @@ export const catalogue: Catalogue = {
     "Jeder Anruf steht in einer Zeile. Ein weitergeleiteter zählt dort, wo er zuerst angenommen wurde.",
   "Each caller becomes a contact. You can also import them.":
     "Jeder Anrufer wird zum Kontakt. Sie können Kontakte auch importieren.",
-  "Each row has the start of an hour or half hour, and the calls that were offered.":
-    "Jede Zeile enthält den Beginn einer Stunde oder halben Stunde und die eingegangenen Anrufe.",
   "Each row needs a name and an e-mail address. Write skills like billing:80; lang.de.":
     "Jede Zeile benötigt einen Namen und eine E-Mail-Adresse. Schreiben Sie Skills so: billing:80; lang.de.",
   "Each row needs a number or an e-mail address. A known number updates its contact.":
@@ -401,7 +385,6 @@ export const catalogue: Catalogue = {
   "Entered the queue {0}.": "In die Warteschlange {0} eingereiht.",
   Erase: "Daten löschen",
   Erasures: "Datenlöschungen",
-  "Erlang A, with a patience of {0}": "Erlang A, mit einer Wartetoleranz von {0}",
   Error: "Fehler",
   "Every call once, also after hours and if it ended in the menu.":
     "Jeder Anruf einmal, auch außerhalb der Öffnungszeiten und wenn er im Menü endete.",
@@ -435,7 +418,6 @@ export const catalogue: Catalogue = {
     "Für die Adresse. Bleibt er leer, wird er aus dem Titel gebildet.",
   "Forbidden phrases": "Verbotene Formulierungen",
   Forecast: "Prognose",
-  "Forecast error": "Prognosefehler",
   "Forgot your password?": "Passwort vergessen?",
   Form: "Formular",
   Formatting: "Formatierung",
@@ -479,19 +461,16 @@ export const catalogue: Catalogue = {
   "Import articles": "Artikel importieren",
   "Import as": "Importieren als",
   "Import contacts": "Kontakte importieren",
-  "Import history": "Verlauf importieren",
   "Import leads": "Leads importieren",
   "Import them too": "Ebenfalls importieren",
   "Import users": "Benutzer importieren",
   "Import {0} as": "{0} importieren als",
-  "Imported calls: {0}, from {1} to {2}.": "Importierte Anrufe: {0}, von {1} bis {2}.",
   "In a saved reply, {name} and {agent} are filled in.":
     "In einem Textbaustein werden {name} und {agent} ausgefüllt.",
   "In an emergency, call {0} and say where you are. This reaches the services in {1}. Elsewhere, use a local phone.":
     "Rufen Sie im Notfall {0} an und sagen Sie, wo Sie sind. Sie erreichen die Notdienste dieses Landes: {1}. Verwenden Sie anderswo ein örtliches Telefon.",
   "In an hour": "In einer Stunde",
   "In another tab": "In einem anderen Tab",
-  "In each team's own time": "In der Ortszeit des jeweiligen Teams",
   "In progress": "In Bearbeitung",
   "In reply to": "Als Antwort auf",
   "In reply to your story": "Als Antwort auf Ihre Story",
@@ -546,7 +525,6 @@ export const catalogue: Catalogue = {
   "Its market forbids this mode": "Der Markt verbietet diesen Modus",
   "Its market needs a recent do-not-call registry":
     "Der Markt verlangt ein aktuelles Sperrregister",
-  "Its shifts that have not begun are replaced.": "Noch nicht begonnene Schichten werden ersetzt.",
   Keep: "Behalten",
   "Keep editing": "Weiter bearbeiten",
   "Keep this contact": "Diesen Kontakt behalten",
@@ -618,7 +596,6 @@ export const catalogue: Catalogue = {
     "Maschinelle Übersetzung macht Fehler. Lassen Sie sich Namen und Beträge bestätigen.",
   "Mail from a known address used to create a second contact. Undo a merge if these are two people.":
     "E-Mails von einer bekannten Adresse legten früher einen zweiten Kontakt an. Machen Sie die Zusammenführung rückgängig, wenn es zwei Personen sind.",
-  "Make an exception": "Ausnahme machen",
   "Make it a note": "Zur Notiz machen",
   "Many short calls": "Viele kurze Anrufe",
   "Mark all as read": "Alle als gelesen markieren",
@@ -654,10 +631,8 @@ export const catalogue: Catalogue = {
   Microphone: "Mikrofon",
   Mine: "Meine",
   Minor: "Minderjährig",
-  "Minutes of each row": "Minuten pro Zeile",
   "Minutes to snooze": "Zurückstellen für (Minuten)",
   "Missed offers": "Verpasste Angebote",
-  "Missing agents, at most": "Fehlende Agenten, maximal",
   "Missing phrases": "Fehlende Formulierungen",
   Mode: "Modus",
   "Model-scored": "Per Modell ausgewertet",
@@ -672,8 +647,6 @@ export const catalogue: Catalogue = {
   Name: "Name",
   "Name, number or e-mail address": "Name, Nummer oder E-Mail-Adresse",
   "Near target": "Nahe am Zielwert",
-  Needed: "Bedarf",
-  "Needed hours": "Benötigte Stunden",
   "Needed no reply": "Keine Antwort nötig",
   "Needs a reply": "Antwort nötig",
   "Needs approval": "Genehmigung nötig",
@@ -730,7 +703,6 @@ export const catalogue: Catalogue = {
   "No other conversation has this number.": "Keine andere Konversation hat diese Nummer.",
   "No outcome": "Kein Abschlusscode",
   "No password yet": "Noch kein Passwort",
-  "No queue has had calls": "Keine Warteschlange hatte Anrufe",
   "No queues are known yet": "Noch keine Warteschlangen bekannt",
   "No shifts are planned for you": "Für Sie sind keine Schichten geplant",
   "No such queue": "Unbekannte Warteschlange",
@@ -747,7 +719,6 @@ export const catalogue: Catalogue = {
   "Nobody hears you": "Niemand hört Sie",
   "Nobody is late": "Niemand ist verspätet",
   "Nobody is waiting": "Niemand wartet",
-  "Nobody was rostered or has worked": "Niemand war eingeplant oder hat gearbeitet",
   None: "Keine",
   Normal: "Normal",
   "Not answered": "Nicht beantwortet",
@@ -808,7 +779,6 @@ export const catalogue: Catalogue = {
   "On hold": "Gehalten",
   "On hold for {0}.": "Gehalten für {0}.",
   "On hold since {0}.": "Gehalten seit {0}.",
-  "On leave": "Im Urlaub",
   "On the allow list": "Auf der Zulassungsliste",
   "On the block list": "Auf der Blockierliste",
   "On the website": "Auf der Website",
@@ -840,7 +810,6 @@ export const catalogue: Catalogue = {
   "Opening hours": "Öffnungszeiten",
   "Or to a number": "Oder an eine Nummer",
   "Order from the catalogue": "Bestellung aus dem Katalog",
-  "Order of dates": "Datumsreihenfolge",
   "Other contact": "Anderer Kontakt",
   "Other field": "Anderes Feld",
   "Other fields": "Weitere Felder",
@@ -868,7 +837,6 @@ export const catalogue: Catalogue = {
   "Pause transcript": "Transkript pausieren",
   "Paused for a few seconds after a missed offer.":
     "Einige Sekunden Pause nach einem verpassten Angebot.",
-  "Peak time": "Spitzenzeit",
   Pending: "Ausstehend",
   "Perhaps not sent": "Eventuell nicht gesendet",
   "Perhaps the same person": "Eventuell dieselbe Person",
@@ -878,7 +846,6 @@ export const catalogue: Catalogue = {
   "Phone unreachable": "Telefon nicht erreichbar",
   "Pick up": "Heranholen",
   "Place a legal hold": "Löschsperre setzen",
-  "Planned: {0}": "Geplant: {0}",
   "Play a sound for new messages and mentions":
     "Ton bei neuen Nachrichten und Erwähnungen abspielen",
   "Play a tone": "Ton abspielen",
@@ -981,9 +948,6 @@ export const catalogue: Catalogue = {
   Roles: "Rollen",
   Roster: "Dienstplan",
   "Return them to the queue": "Zurück in die Warteschlange",
-  "Roster this week": "Diese Woche planen",
-  Rostered: "Eingeplant",
-  "Rostered hours": "Eingeplante Stunden",
   "Rostered now: {0}": "Jetzt eingeplant: {0}",
   Row: "Zeile",
   "Rows that can be imported: {0} of {1}.": "Importierbare Zeilen: {0} von {1}.",
@@ -1078,8 +1042,6 @@ export const catalogue: Catalogue = {
   Sheet: "Tabellenblatt",
   Shift: "Schicht",
   Shifts: "Schichten",
-  "Shifts on these days are removed, unless they have begun.":
-    "Schichten an diesen Tagen werden entfernt, sofern sie nicht begonnen haben.",
   "Short abandons": "Kurzabbrüche",
   "Short abandons, not counted: {0}": "Kurzabbrüche, nicht gezählt: {0}",
   "Show as text": "Als Text anzeigen",
@@ -1103,8 +1065,6 @@ export const catalogue: Catalogue = {
   "Snoozed until {0}": "Zurückgestellt bis {0}",
   "Some calls are not indexed yet. Search again in a moment.":
     "Einige Anrufe sind noch nicht indexiert. Suchen Sie gleich noch einmal.",
-  "Somebody else has changed this roster. Check it, and try again.":
-    "Jemand anderes hat diesen Dienstplan geändert. Prüfen Sie ihn und versuchen Sie es erneut.",
   "Somebody else has changed this. Open it again.":
     "Jemand anderes hat dies geändert. Öffnen Sie es erneut.",
   "Sort by": "Sortieren nach",
@@ -1297,8 +1257,6 @@ export const catalogue: Catalogue = {
   "This deletes the article in all languages.": "Dies löscht den Artikel in allen Sprachen.",
   "This deletes the data, messages, cases, notes and recordings of {0}, and cannot be undone.":
     "Dies löscht die Daten, Nachrichten, Fälle, Notizen und Aufzeichnungen von {0} und lässt sich nicht rückgängig machen.",
-  "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
-    "Dies löscht den importierten Verlauf von {0} samt Anrufen: {1}. Tickets bleiben erhalten.",
   "This ends your current call.": "Damit wird Ihr laufender Anruf beendet.",
   "This is your test call": "Dies ist Ihr Testanruf",
   "This link was already used, or has expired.":
@@ -1351,8 +1309,6 @@ export const catalogue: Catalogue = {
   "Unassigned conversations": "Nicht zugewiesene Konversationen",
   "Unclear: {0}": "Unklar: {0}",
   Unconfirmed: "Unbestätigt",
-  Uncovered: "Nicht abgedeckt",
-  "Uncovered half hours": "Nicht abgedeckte halbe Stunden",
   "Under “Import as”, choose the column that has: {0}.":
     "Wählen Sie unter „Importieren als“ die Spalte für: {0}.",
   Undo: "Rückgängig",
@@ -1383,7 +1339,6 @@ export const catalogue: Catalogue = {
   "Visitor {0}": "Besucher {0}",
   Voicemail: "Voicemail",
   "Voicemail in opening hours": "Voicemail während der Öffnungszeiten",
-  "Volume in each half hour": "Aufkommen je halbe Stunde",
   Wait: "Wartezeit",
   "Wait for the customer": "Auf Kunden warten",
   Waited: "Gewartet",
@@ -1419,8 +1374,6 @@ export const catalogue: Catalogue = {
   "Withdrawn reply": "Zurückgezogene Antwort",
   "Within target": "Im Zielbereich",
   "Words, a name, a number or an e-mail address": "Wörter, Name, Nummer oder E-Mail-Adresse",
-  "Worked in shifts": "In Schichten gearbeitet",
-  "Worked outside": "Außerhalb gearbeitet",
   Workforce: "Personalplanung",
   Working: "Beschäftigt",
   "Working on": "Arbeitet an",

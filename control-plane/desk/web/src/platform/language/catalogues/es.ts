@@ -27,8 +27,6 @@ export const catalogue: Catalogue = {
     "Un flujo hace preguntas, llama a sus sistemas y abre casos.",
   "A flow opened it.": "Un flujo la abrió.",
   "A flow stopped: {0}": "Un flujo se detuvo: {0}",
-  "A forecast needs a week of calls, or their imported history.":
-    "Una previsión necesita una semana de llamadas o su historial importado.",
   "A market pack sets a country's recording notice and retention. It needs legal review.":
     "Un paquete de mercado fija el aviso de grabación y la retención de un país. Necesita revisión legal.",
   "A message in {0} was not delivered.": "Un mensaje de {0} no se entregó.",
@@ -52,7 +50,6 @@ export const catalogue: Catalogue = {
   Account: "Cuenta",
   Action: "Acción",
   Actions: "Acciones",
-  Actual: "Real",
   Add: "Añadir",
   "Add a field": "Añadir un campo",
   "Add a name": "Añadir un nombre",
@@ -60,24 +57,20 @@ export const catalogue: Catalogue = {
   "Add a skill": "Añadir una habilidad",
   "Add a translation": "Añadir una traducción",
   "Add an image": "Añadir una imagen",
-  "Add hours after a break": "Añadir horas tras una pausa",
   "Add labels": "Añadir etiquetas",
   "Add or remove labels": "Añadir o quitar etiquetas",
   "Add the comment": "Añadir el comentario",
   "Add to a case": "Añadir a un caso",
   "Add {0}": "Añadir {0}",
-  Adherence: "Adherencia",
   Administer: "Administración",
   Administrator: "Administrador",
   "After hours": "Fuera de horario",
   "After {0} in the queue {1}": "Tras {0} en la cola {1}",
   Agent: "Agente",
-  "Agent hours": "Horas de agente",
   Agentless: "Sin agentes",
   Agents: "Agentes",
   "Agents add labels to conversations, and filter by them.":
     "Los agentes ponen etiquetas a las conversaciones y filtran por ellas.",
-  "Agents at the peak": "Agentes en la hora punta",
   "Agents insert articles and saved replies, and the bot answers from them.":
     "Los agentes insertan artículos y respuestas guardadas, y el bot responde con ellos.",
   "Agents insert it into their messages.": "Los agentes la insertan en sus mensajes.",
@@ -140,7 +133,6 @@ export const catalogue: Catalogue = {
   "Assigned to {0}.": "Asignado a {0}.",
   Assignee: "Responsable",
   Assist: "Asistencia",
-  Assumed: "Supuesto",
   "At least 12 characters, such as four unrelated words.":
     "Al menos 12 caracteres, como cuatro palabras sin relación.",
   "At least {0}": "Al menos {0}",
@@ -170,7 +162,6 @@ export const catalogue: Catalogue = {
   "Bulk actions": "Acciones en bloque",
   "Business hours": "Horario de atención",
   Busy: "Ocupado",
-  "By day": "Por día",
   "CSV or Excel file": "Archivo CSV o Excel",
   Call: "Llamada",
   "Call a number": "Llamar a un número",
@@ -240,7 +231,6 @@ export const catalogue: Catalogue = {
   "Choose a channel and filters under Reports, and click Save report.":
     "Elija un canal y filtros en Informes y pulse Guardar informe.",
   "Choose a conversation": "Elija una conversación",
-  "Choose a day to change its shift or leave.": "Elija un día para cambiar su turno o ausencia.",
   "Choose a queue or a colleague.": "Elija una cola o un compañero.",
   "Choose a time in the future.": "Elija un momento futuro.",
   "Choose a time…": "Elegir fecha y hora…",
@@ -294,7 +284,6 @@ export const catalogue: Catalogue = {
   Country: "País",
   "Country calling code": "Prefijo de país",
   "Country of national numbers": "País de los números nacionales",
-  Covered: "Cobertura",
   Create: "Crear",
   "Created by": "Creado por",
   Criterion: "Criterio",
@@ -303,7 +292,6 @@ export const catalogue: Catalogue = {
   "Customer and details": "Cliente y detalles",
   Daily: "Cada día",
   Dark: "Oscuro",
-  Date: "Fecha",
   "Date and time": "Fecha y hora",
   Day: "Día",
   Deadline: "Plazo",
@@ -311,7 +299,6 @@ export const catalogue: Catalogue = {
   Decline: "Rechazar",
   "Declined or withdrawn": "Rechazadas o retiradas",
   Delete: "Eliminar",
-  "Delete history": "Eliminar historial",
   "Delete the report {0} for all supervisors?":
     "¿Eliminar el informe {0} para todos los supervisores?",
   "Delete the view {0}? Its conversations stay.":
@@ -359,8 +346,6 @@ export const catalogue: Catalogue = {
     "Cada llamada está en una fila. Una transferida cuenta donde se atendió primero.",
   "Each caller becomes a contact. You can also import them.":
     "Cada persona que llama se convierte en un contacto. También puede importarlos.",
-  "Each row has the start of an hour or half hour, and the calls that were offered.":
-    "Cada fila tiene el inicio de una hora o media hora y las llamadas ofrecidas.",
   "Each row needs a name and an e-mail address. Write skills like billing:80; lang.de.":
     "Cada fila necesita un nombre y un correo. Escriba las habilidades como billing:80; lang.de.",
   "Each row needs a number or an e-mail address. A known number updates its contact.":
@@ -397,7 +382,6 @@ export const catalogue: Catalogue = {
   "Entered the queue {0}.": "Entró en la cola {0}.",
   Erase: "Suprimir",
   Erasures: "Supresiones",
-  "Erlang A, with a patience of {0}": "Erlang A, con una paciencia de {0}",
   Error: "Error",
   "Every call once, also after hours and if it ended in the menu.":
     "Cada llamada una vez, también fuera de horario y si terminó en el menú.",
@@ -431,7 +415,6 @@ export const catalogue: Catalogue = {
     "Para su dirección. Si lo deja vacío, se crea a partir del título.",
   "Forbidden phrases": "Frases prohibidas",
   Forecast: "Previsión",
-  "Forecast error": "Error de previsión",
   "Forgot your password?": "¿Olvidó su contraseña?",
   Form: "Formulario",
   Formatting: "Formato",
@@ -475,19 +458,16 @@ export const catalogue: Catalogue = {
   "Import articles": "Importar artículos",
   "Import as": "Importar como",
   "Import contacts": "Importar contactos",
-  "Import history": "Importar historial",
   "Import leads": "Importar contactos",
   "Import them too": "Importarlas también",
   "Import users": "Importar usuarios",
   "Import {0} as": "Importar {0} como",
-  "Imported calls: {0}, from {1} to {2}.": "Llamadas importadas: {0}, de {1} a {2}.",
   "In a saved reply, {name} and {agent} are filled in.":
     "En una respuesta guardada se rellenan {name} y {agent}.",
   "In an emergency, call {0} and say where you are. This reaches the services in {1}. Elsewhere, use a local phone.":
     "En una emergencia, llame al {0} y diga dónde está. Le atenderán los servicios de {1}. En otro país, use un teléfono local.",
   "In an hour": "En una hora",
   "In another tab": "En otra pestaña",
-  "In each team's own time": "En la hora de cada equipo",
   "In progress": "En curso",
   "In reply to": "En respuesta a",
   "In reply to your story": "En respuesta a su historia",
@@ -539,7 +519,6 @@ export const catalogue: Catalogue = {
   "Its market forbids this mode": "Su mercado prohíbe este modo",
   "Its market needs a recent do-not-call registry":
     "Su mercado exige un registro de no llamar reciente",
-  "Its shifts that have not begun are replaced.": "Se reemplazan sus turnos que no han empezado.",
   Keep: "Conservar",
   "Keep editing": "Seguir editando",
   "Keep this contact": "Conservar este contacto",
@@ -610,7 +589,6 @@ export const catalogue: Catalogue = {
     "La traducción automática comete errores. Confirme nombres e importes.",
   "Mail from a known address used to create a second contact. Undo a merge if these are two people.":
     "El correo de una dirección conocida creaba un segundo contacto. Deshaga la combinación si son dos personas.",
-  "Make an exception": "Hacer una excepción",
   "Make it a note": "Convertir en nota",
   "Many short calls": "Muchas llamadas cortas",
   "Mark all as read": "Marcar todas como leídas",
@@ -646,10 +624,8 @@ export const catalogue: Catalogue = {
   Microphone: "Micrófono",
   Mine: "Mías",
   Minor: "Menor",
-  "Minutes of each row": "Minutos de cada fila",
   "Minutes to snooze": "Minutos de aplazamiento",
   "Missed offers": "Ofertas perdidas",
-  "Missing agents, at most": "Máximo de agentes que faltan",
   "Missing phrases": "Frases omitidas",
   Mode: "Modo",
   "Model-scored": "Puntuado por un modelo",
@@ -664,8 +640,6 @@ export const catalogue: Catalogue = {
   Name: "Nombre",
   "Name, number or e-mail address": "Nombre, número o correo",
   "Near target": "Cerca del límite",
-  Needed: "Necesario",
-  "Needed hours": "Horas necesarias",
   "Needed no reply": "No requería respuesta",
   "Needs a reply": "Sin responder",
   "Needs approval": "Requiere aprobación",
@@ -722,7 +696,6 @@ export const catalogue: Catalogue = {
   "No other conversation has this number.": "Ninguna otra conversación tiene este número.",
   "No outcome": "Sin tipificación",
   "No password yet": "Aún sin contraseña",
-  "No queue has had calls": "Ninguna cola ha tenido llamadas",
   "No queues are known yet": "Aún no se conocen colas",
   "No shifts are planned for you": "No tiene turnos planificados",
   "No such queue": "La cola no existe",
@@ -739,7 +712,6 @@ export const catalogue: Catalogue = {
   "Nobody hears you": "Nadie le oye",
   "Nobody is late": "Nadie llega tarde",
   "Nobody is waiting": "Nadie espera",
-  "Nobody was rostered or has worked": "Nadie tenía turno ni ha trabajado",
   None: "Ninguno",
   Normal: "Normal",
   "Not answered": "No respondida",
@@ -800,7 +772,6 @@ export const catalogue: Catalogue = {
   "On hold": "Retenida",
   "On hold for {0}.": "Retenida durante {0}.",
   "On hold since {0}.": "Retenida desde las {0}.",
-  "On leave": "De permiso",
   "On the allow list": "En la lista de permitidos",
   "On the block list": "En la lista de bloqueados",
   "On the website": "En el sitio web",
@@ -831,7 +802,6 @@ export const catalogue: Catalogue = {
   "Opening hours": "Horario de atención",
   "Or to a number": "O a un número",
   "Order from the catalogue": "Pedido del catálogo",
-  "Order of dates": "Orden de las fechas",
   "Other contact": "Otro contacto",
   "Other field": "Otro campo",
   "Other fields": "Otros campos",
@@ -859,7 +829,6 @@ export const catalogue: Catalogue = {
   "Pause transcript": "Pausar la transcripción",
   "Paused for a few seconds after a missed offer.":
     "Pausa de unos segundos tras una oferta perdida.",
-  "Peak time": "Hora punta",
   Pending: "Pendiente",
   "Perhaps not sent": "Quizá no enviado",
   "Perhaps the same person": "Quizá la misma persona",
@@ -869,7 +838,6 @@ export const catalogue: Catalogue = {
   "Phone unreachable": "Teléfono inaccesible",
   "Pick up": "Capturar",
   "Place a legal hold": "Aplicar una retención legal",
-  "Planned: {0}": "Previsto: {0}",
   "Play a sound for new messages and mentions":
     "Reproducir un sonido con los mensajes nuevos y las menciones",
   "Play a tone": "Reproducir un tono",
@@ -972,9 +940,6 @@ export const catalogue: Catalogue = {
   Roles: "Roles",
   Roster: "Turnos",
   "Return them to the queue": "Devolverlos a la cola",
-  "Roster this week": "Planificar esta semana",
-  Rostered: "Planificado",
-  "Rostered hours": "Horas planificadas",
   "Rostered now: {0}": "De turno ahora: {0}",
   Row: "Fila",
   "Rows that can be imported: {0} of {1}.": "Filas que se pueden importar: {0} de {1}.",
@@ -1069,8 +1034,6 @@ export const catalogue: Catalogue = {
   Sheet: "Hoja",
   Shift: "Turno",
   Shifts: "Turnos",
-  "Shifts on these days are removed, unless they have begun.":
-    "Los turnos de estos días se eliminan, salvo que hayan empezado.",
   "Short abandons": "Abandonos cortos",
   "Short abandons, not counted: {0}": "Abandonos cortos, no contados: {0}",
   "Show as text": "Mostrar como texto",
@@ -1093,8 +1056,6 @@ export const catalogue: Catalogue = {
   "Snoozed until {0}": "Pospuesta hasta: {0}",
   "Some calls are not indexed yet. Search again in a moment.":
     "Algunas llamadas aún no están indexadas. Vuelva a buscar en un momento.",
-  "Somebody else has changed this roster. Check it, and try again.":
-    "Otra persona ha cambiado estos turnos. Revíselos y vuelva a intentarlo.",
   "Somebody else has changed this. Open it again.": "Otra persona lo ha cambiado. Ábralo de nuevo.",
   "Sort by": "Ordenar por",
   Spam: "Spam",
@@ -1286,8 +1247,6 @@ export const catalogue: Catalogue = {
   "This deletes the article in all languages.": "Esto borra el artículo en todos los idiomas.",
   "This deletes the data, messages, cases, notes and recordings of {0}, and cannot be undone.":
     "Esto borra los datos, mensajes, casos, notas y grabaciones de {0}, y no se puede deshacer.",
-  "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
-    "Se eliminará el historial importado de {0}, con sus llamadas: {1}. Los tickets se conservan.",
   "This ends your current call.": "Esto finaliza su llamada actual.",
   "This is your test call": "Esta es su llamada de prueba",
   "This link was already used, or has expired.": "Este enlace ya se usó o ha caducado.",
@@ -1338,8 +1297,6 @@ export const catalogue: Catalogue = {
   "Unassigned conversations": "Conversaciones sin asignar",
   "Unclear: {0}": "Dudoso: {0}",
   Unconfirmed: "Sin confirmar",
-  Uncovered: "Sin cubrir",
-  "Uncovered half hours": "Medias horas sin cubrir",
   "Under “Import as”, choose the column that has: {0}.":
     "En «Importar como», elija la columna que contiene: {0}.",
   Undo: "Deshacer",
@@ -1370,7 +1327,6 @@ export const catalogue: Catalogue = {
   "Visitor {0}": "Visitante {0}",
   Voicemail: "Buzón de voz",
   "Voicemail in opening hours": "Buzón de voz en horario de atención",
-  "Volume in each half hour": "Volumen por media hora",
   Wait: "Espera",
   "Wait for the customer": "Esperar al cliente",
   Waited: "Esperó",
@@ -1407,8 +1363,6 @@ export const catalogue: Catalogue = {
   "Within target": "Dentro del límite",
   "Words, a name, a number or an e-mail address":
     "Palabras, un nombre, un número o una dirección de correo",
-  "Worked in shifts": "Trabajado en turno",
-  "Worked outside": "Trabajado fuera de turno",
   Workforce: "Planificación",
   Working: "Ocupados",
   "Working on": "Atiende",

@@ -27,8 +27,6 @@ export const catalogue: Catalogue = {
     "Un scénario pose des questions, appelle vos systèmes et ouvre des dossiers.",
   "A flow opened it.": "Ouverture par un scénario.",
   "A flow stopped: {0}": "Un scénario s’est arrêté : {0}",
-  "A forecast needs a week of calls, or their imported history.":
-    "Une prévision nécessite une semaine d’appels, ou leur historique importé.",
   "A market pack sets a country's recording notice and retention. It needs legal review.":
     "Un pack de marché définit l’avis d’enregistrement et la durée de conservation d’un pays. Il nécessite une validation juridique.",
   "A message in {0} was not delivered.": "Un message dans {0} n’a pas été remis.",
@@ -52,7 +50,6 @@ export const catalogue: Catalogue = {
   Account: "Compte",
   Action: "Action",
   Actions: "Actions",
-  Actual: "Réel",
   Add: "Ajouter",
   "Add a field": "Ajouter un champ",
   "Add a name": "Ajouter un nom",
@@ -60,24 +57,20 @@ export const catalogue: Catalogue = {
   "Add a skill": "Ajouter une compétence",
   "Add a translation": "Ajouter une traduction",
   "Add an image": "Ajouter une image",
-  "Add hours after a break": "Ajouter des heures après une pause",
   "Add labels": "Ajouter des étiquettes",
   "Add or remove labels": "Ajouter ou retirer des étiquettes",
   "Add the comment": "Ajouter le commentaire",
   "Add to a case": "Ajouter à un dossier",
   "Add {0}": "Ajouter {0}",
-  Adherence: "Adhérence",
   Administer: "Administration",
   Administrator: "Administrateur",
   "After hours": "Hors horaires",
   "After {0} in the queue {1}": "Après {0} dans la file {1}",
   Agent: "Agent",
-  "Agent hours": "Heures d’agent",
   Agentless: "Sans agent",
   Agents: "Agents",
   "Agents add labels to conversations, and filter by them.":
     "Les agents ajoutent des étiquettes aux conversations et s’en servent pour filtrer.",
-  "Agents at the peak": "Agents au pic",
   "Agents insert articles and saved replies, and the bot answers from them.":
     "Les agents insèrent des articles et des réponses types, et le bot s’en sert pour répondre.",
   "Agents insert it into their messages.": "Les agents l’insèrent dans leurs messages.",
@@ -140,7 +133,6 @@ export const catalogue: Catalogue = {
   "Assigned to {0}.": "Attribuée à {0}.",
   Assignee: "Attribué à",
   Assist: "Assistance",
-  Assumed: "Estimation",
   "At least 12 characters, such as four unrelated words.":
     "Au moins 12 caractères, par exemple quatre mots sans rapport.",
   "At least {0}": "Au moins {0}",
@@ -170,7 +162,6 @@ export const catalogue: Catalogue = {
   "Bulk actions": "Actions groupées",
   "Business hours": "Heures ouvrées",
   Busy: "Occupé",
-  "By day": "Par jour",
   "CSV or Excel file": "Fichier CSV ou Excel",
   Call: "Appel",
   "Call a number": "Appeler un numéro",
@@ -242,8 +233,6 @@ export const catalogue: Catalogue = {
   "Choose a channel and filters under Reports, and click Save report.":
     "Choisissez un canal et des filtres dans Rapports, puis cliquez sur Enregistrer le rapport.",
   "Choose a conversation": "Choisissez une conversation",
-  "Choose a day to change its shift or leave.":
-    "Choisissez un jour pour modifier sa vacation ou son congé.",
   "Choose a queue or a colleague.": "Choisissez une file ou un collègue.",
   "Choose a time in the future.": "Choisissez une heure à venir.",
   "Choose a time…": "Choisir une heure…",
@@ -297,7 +286,6 @@ export const catalogue: Catalogue = {
   Country: "Pays",
   "Country calling code": "Indicatif du pays",
   "Country of national numbers": "Pays des numéros nationaux",
-  Covered: "Couverture",
   Create: "Créer",
   "Created by": "Créé par",
   Criterion: "Critère",
@@ -306,7 +294,6 @@ export const catalogue: Catalogue = {
   "Customer and details": "Client et détails",
   Daily: "Chaque jour",
   Dark: "Sombre",
-  Date: "Date",
   "Date and time": "Date et heure",
   Day: "Jour",
   Deadline: "Échéance",
@@ -314,7 +301,6 @@ export const catalogue: Catalogue = {
   Decline: "Refuser",
   "Declined or withdrawn": "Refusé ou retiré",
   Delete: "Supprimer",
-  "Delete history": "Supprimer l’historique",
   "Delete the report {0} for all supervisors?":
     "Supprimer le rapport {0} pour tous les superviseurs ?",
   "Delete the view {0}? Its conversations stay.":
@@ -362,8 +348,6 @@ export const catalogue: Catalogue = {
     "Chaque appel figure dans une seule ligne. Un appel transféré compte là où il a d’abord été décroché.",
   "Each caller becomes a contact. You can also import them.":
     "Chaque appelant devient un contact. Vous pouvez aussi en importer.",
-  "Each row has the start of an hour or half hour, and the calls that were offered.":
-    "Chaque ligne contient le début d’une heure ou d’une demi-heure, et les appels présentés.",
   "Each row needs a name and an e-mail address. Write skills like billing:80; lang.de.":
     "Chaque ligne nécessite un nom et une adresse e-mail. Notez les compétences ainsi : billing:80; lang.de.",
   "Each row needs a number or an e-mail address. A known number updates its contact.":
@@ -400,7 +384,6 @@ export const catalogue: Catalogue = {
   "Entered the queue {0}.": "Entrée dans la file {0}.",
   Erase: "Effacer",
   Erasures: "Effacements",
-  "Erlang A, with a patience of {0}": "Erlang A, avec une patience de {0}",
   Error: "Erreur",
   "Every call once, also after hours and if it ended in the menu.":
     "Chaque appel une fois, même hors horaires ou s’il s’est terminé dans le menu.",
@@ -434,7 +417,6 @@ export const catalogue: Catalogue = {
     "Pour son adresse. S’il reste vide, il est tiré du titre.",
   "Forbidden phrases": "Phrases interdites",
   Forecast: "Prévision",
-  "Forecast error": "Erreur de prévision",
   "Forgot your password?": "Mot de passe oublié ?",
   Form: "Formulaire",
   Formatting: "Mise en forme",
@@ -478,19 +460,16 @@ export const catalogue: Catalogue = {
   "Import articles": "Importer des articles",
   "Import as": "Importer comme",
   "Import contacts": "Importer des contacts",
-  "Import history": "Importer l’historique",
   "Import leads": "Importer des prospects",
   "Import them too": "Les importer aussi",
   "Import users": "Importer des utilisateurs",
   "Import {0} as": "Importer {0} comme",
-  "Imported calls: {0}, from {1} to {2}.": "Appels importés : {0}, du {1} au {2}.",
   "In a saved reply, {name} and {agent} are filled in.":
     "Dans une réponse type, {name} et {agent} sont remplis automatiquement.",
   "In an emergency, call {0} and say where you are. This reaches the services in {1}. Elsewhere, use a local phone.":
     "En cas d’urgence, appelez le {0} et dites où vous êtes. Vous joindrez les secours de ce pays : {1}. Ailleurs, utilisez un téléphone local.",
   "In an hour": "Dans une heure",
   "In another tab": "Dans un autre onglet",
-  "In each team's own time": "À l’heure locale de chaque équipe",
   "In progress": "En cours",
   "In reply to": "En réponse à",
   "In reply to your story": "En réponse à votre story",
@@ -543,7 +522,6 @@ export const catalogue: Catalogue = {
   "Its market forbids this mode": "Son marché interdit ce mode",
   "Its market needs a recent do-not-call registry":
     "Son marché exige un registre d’opposition récent",
-  "Its shifts that have not begun are replaced.": "Ses vacations non commencées sont remplacées.",
   Keep: "Conserver",
   "Keep editing": "Continuer à modifier",
   "Keep this contact": "Conserver ce contact",
@@ -615,7 +593,6 @@ export const catalogue: Catalogue = {
     "La traduction automatique fait des erreurs. Confirmez les noms et les montants.",
   "Mail from a known address used to create a second contact. Undo a merge if these are two people.":
     "Auparavant, un e-mail d’une adresse connue créait un second contact. Annulez une fusion s’il s’agit de deux personnes.",
-  "Make an exception": "Faire une exception",
   "Make it a note": "En faire une note",
   "Many short calls": "Nombreux appels courts",
   "Mark all as read": "Tout marquer comme lu",
@@ -652,10 +629,8 @@ export const catalogue: Catalogue = {
   Microphone: "Microphone",
   Mine: "Les miennes",
   Minor: "Mineur",
-  "Minutes of each row": "Minutes par ligne",
   "Minutes to snooze": "Minutes de report",
   "Missed offers": "Propositions manquées",
-  "Missing agents, at most": "Agents manquants, au maximum",
   "Missing phrases": "Phrases manquantes",
   Mode: "Mode",
   "Model-scored": "Évalué par un modèle",
@@ -670,8 +645,6 @@ export const catalogue: Catalogue = {
   Name: "Nom",
   "Name, number or e-mail address": "Nom, numéro ou adresse e-mail",
   "Near target": "Proche de la limite",
-  Needed: "Besoin",
-  "Needed hours": "Heures nécessaires",
   "Needed no reply": "Sans réponse nécessaire",
   "Needs a reply": "Attend une réponse",
   "Needs approval": "À approuver",
@@ -728,7 +701,6 @@ export const catalogue: Catalogue = {
   "No other conversation has this number.": "Aucune autre conversation n’a ce numéro.",
   "No outcome": "Sans qualification",
   "No password yet": "Pas encore de mot de passe",
-  "No queue has had calls": "Aucune file n’a reçu d’appels",
   "No queues are known yet": "Aucune file connue pour l’instant",
   "No shifts are planned for you": "Aucune vacation n’est prévue pour vous",
   "No such queue": "File inexistante",
@@ -745,7 +717,6 @@ export const catalogue: Catalogue = {
   "Nobody hears you": "Personne ne vous entend",
   "Nobody is late": "Personne n’est en retard",
   "Nobody is waiting": "Personne n’attend",
-  "Nobody was rostered or has worked": "Personne n’a été planifié ni n’a travaillé",
   None: "Aucun",
   Normal: "Normale",
   "Not answered": "Sans réponse",
@@ -806,7 +777,6 @@ export const catalogue: Catalogue = {
   "On hold": "Mis en attente",
   "On hold for {0}.": "Mis en attente pendant {0}.",
   "On hold since {0}.": "Mis en attente depuis {0}.",
-  "On leave": "En congé",
   "On the allow list": "Sur la liste d’autorisation",
   "On the block list": "Sur la liste de blocage",
   "On the website": "Sur le site",
@@ -837,7 +807,6 @@ export const catalogue: Catalogue = {
   "Opening hours": "Horaires d’ouverture",
   "Or to a number": "Ou vers un numéro",
   "Order from the catalogue": "Commande sur catalogue",
-  "Order of dates": "Ordre des dates",
   "Other contact": "Autre contact",
   "Other field": "Autre champ",
   "Other fields": "Autres champs",
@@ -865,7 +834,6 @@ export const catalogue: Catalogue = {
   "Pause transcript": "Suspendre la transcription",
   "Paused for a few seconds after a missed offer.":
     "Pause de quelques secondes après une proposition manquée.",
-  "Peak time": "Heure de pointe",
   Pending: "En suspens",
   "Perhaps not sent": "Peut-être non envoyé",
   "Perhaps the same person": "Peut-être la même personne",
@@ -875,7 +843,6 @@ export const catalogue: Catalogue = {
   "Phone unreachable": "Téléphone injoignable",
   "Pick up": "Intercepter",
   "Place a legal hold": "Placer sous gel juridique",
-  "Planned: {0}": "Prévu : {0}",
   "Play a sound for new messages and mentions":
     "Émettre un son pour les nouveaux messages et les mentions",
   "Play a tone": "Émettre une tonalité",
@@ -978,9 +945,6 @@ export const catalogue: Catalogue = {
   Roles: "Rôles",
   Roster: "Planning",
   "Return them to the queue": "Les remettre en file d’attente",
-  "Roster this week": "Planifier cette semaine",
-  Rostered: "Planifié",
-  "Rostered hours": "Heures planifiées",
   "Rostered now: {0}": "Planifiés actuellement : {0}",
   Row: "Ligne",
   "Rows that can be imported: {0} of {1}.": "Lignes importables : {0} sur {1}.",
@@ -1075,8 +1039,6 @@ export const catalogue: Catalogue = {
   Sheet: "Feuille",
   Shift: "Vacation",
   Shifts: "Vacations",
-  "Shifts on these days are removed, unless they have begun.":
-    "Les vacations de ces jours sont retirées, sauf si elles ont commencé.",
   "Short abandons": "Abandons rapides",
   "Short abandons, not counted: {0}": "Abandons rapides, non comptés : {0}",
   "Show as text": "Afficher en texte brut",
@@ -1099,8 +1061,6 @@ export const catalogue: Catalogue = {
   "Snoozed until {0}": "Reportée jusqu’à : {0}",
   "Some calls are not indexed yet. Search again in a moment.":
     "Certains appels ne sont pas encore indexés. Relancez la recherche dans un instant.",
-  "Somebody else has changed this roster. Check it, and try again.":
-    "Quelqu’un d’autre a modifié ce planning. Vérifiez-le, puis réessayez.",
   "Somebody else has changed this. Open it again.":
     "Quelqu’un d’autre a modifié cet élément. Rouvrez-le.",
   "Sort by": "Trier par",
@@ -1292,8 +1252,6 @@ export const catalogue: Catalogue = {
   "This deletes the article in all languages.": "Cela supprime l’article dans toutes les langues.",
   "This deletes the data, messages, cases, notes and recordings of {0}, and cannot be undone.":
     "Cela supprime définitivement les données, messages, dossiers, notes et enregistrements de {0}.",
-  "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
-    "Cela supprime l’historique importé de {0}, avec ses appels : {1}. Les tickets sont conservés.",
   "This ends your current call.": "Cela met fin à votre appel en cours.",
   "This is your test call": "Voici votre appel de test",
   "This link was already used, or has expired.": "Ce lien a déjà été utilisé, ou a expiré.",
@@ -1344,8 +1302,6 @@ export const catalogue: Catalogue = {
   "Unassigned conversations": "Conversations non attribuées",
   "Unclear: {0}": "Incertain : {0}",
   Unconfirmed: "Sans confirmation",
-  Uncovered: "Non couvert",
-  "Uncovered half hours": "Demi-heures non couvertes",
   "Under “Import as”, choose the column that has: {0}.":
     "Sous « Importer comme », choisissez la colonne qui contient : {0}.",
   Undo: "Annuler l’action",
@@ -1376,7 +1332,6 @@ export const catalogue: Catalogue = {
   "Visitor {0}": "Visiteur {0}",
   Voicemail: "Messagerie vocale",
   "Voicemail in opening hours": "Message vocal pendant les horaires",
-  "Volume in each half hour": "Volume par demi-heure",
   Wait: "Attente",
   "Wait for the customer": "Attendre le client",
   Waited: "Temps d’attente",
@@ -1413,8 +1368,6 @@ export const catalogue: Catalogue = {
   "Within target": "Dans l’objectif",
   "Words, a name, a number or an e-mail address":
     "Des mots, un nom, un numéro ou une adresse e-mail",
-  "Worked in shifts": "Travail en vacation",
-  "Worked outside": "Travail hors vacation",
   Workforce: "Planification",
   Working: "En activité",
   "Working on": "Travaille sur",

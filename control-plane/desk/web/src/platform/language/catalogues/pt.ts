@@ -27,8 +27,6 @@ export const catalogue: Catalogue = {
     "Um fluxo faz perguntas, aciona seus sistemas e abre casos.",
   "A flow opened it.": "Abertura feita por um fluxo.",
   "A flow stopped: {0}": "Um fluxo parou: {0}",
-  "A forecast needs a week of calls, or their imported history.":
-    "A previsão exige uma semana de chamadas ou o histórico importado delas.",
   "A market pack sets a country's recording notice and retention. It needs legal review.":
     "Um pacote de mercado define o aviso de gravação e a retenção de um país. Ele exige revisão jurídica.",
   "A message in {0} was not delivered.": "Uma mensagem em {0} não foi entregue.",
@@ -52,7 +50,6 @@ export const catalogue: Catalogue = {
   Account: "Conta",
   Action: "Ação",
   Actions: "Ações",
-  Actual: "Realizado",
   Add: "Adicionar",
   "Add a field": "Adicionar campo",
   "Add a name": "Adicionar nome",
@@ -60,24 +57,20 @@ export const catalogue: Catalogue = {
   "Add a skill": "Adicionar habilidade",
   "Add a translation": "Adicionar tradução",
   "Add an image": "Adicionar imagem",
-  "Add hours after a break": "Adicionar horário após um intervalo",
   "Add labels": "Adicionar etiquetas",
   "Add or remove labels": "Adicionar ou remover etiquetas",
   "Add the comment": "Adicionar comentário",
   "Add to a case": "Adicionar a um caso",
   "Add {0}": "Adicionar {0}",
-  Adherence: "Aderência",
   Administer: "Administração",
   Administrator: "Administrador",
   "After hours": "Fora do horário",
   "After {0} in the queue {1}": "Após {0} na fila {1}",
   Agent: "Agente",
-  "Agent hours": "Horas de agente",
   Agentless: "Sem agente",
   Agents: "Agentes",
   "Agents add labels to conversations, and filter by them.":
     "Os agentes adicionam etiquetas às conversas e filtram por elas.",
-  "Agents at the peak": "Agentes no pico",
   "Agents insert articles and saved replies, and the bot answers from them.":
     "Os agentes inserem artigos e respostas prontas, e o bot responde com base neles.",
   "Agents insert it into their messages.": "Os agentes a inserem nas mensagens.",
@@ -140,7 +133,6 @@ export const catalogue: Catalogue = {
   "Assigned to {0}.": "Atribuição feita a {0}.",
   Assignee: "Atribuído a",
   Assist: "Assistência",
-  Assumed: "Estimado",
   "At least 12 characters, such as four unrelated words.":
     "Pelo menos 12 caracteres, como quatro palavras sem relação entre si.",
   "At least {0}": "Pelo menos {0}",
@@ -170,7 +162,6 @@ export const catalogue: Catalogue = {
   "Bulk actions": "Ações em massa",
   "Business hours": "Horário comercial",
   Busy: "Ocupado",
-  "By day": "Por dia",
   "CSV or Excel file": "Arquivo CSV ou Excel",
   Call: "Chamada",
   "Call a number": "Ligar para um número",
@@ -240,8 +231,6 @@ export const catalogue: Catalogue = {
   "Choose a channel and filters under Reports, and click Save report.":
     "Escolha um canal e filtros em Relatórios e clique em Salvar relatório.",
   "Choose a conversation": "Escolha uma conversa",
-  "Choose a day to change its shift or leave.":
-    "Escolha um dia para alterar o turno ou a ausência.",
   "Choose a queue or a colleague.": "Escolha uma fila ou um colega.",
   "Choose a time in the future.": "Escolha um horário futuro.",
   "Choose a time…": "Escolher horário…",
@@ -295,7 +284,6 @@ export const catalogue: Catalogue = {
   Country: "País",
   "Country calling code": "Código do país (DDI)",
   "Country of national numbers": "País dos números nacionais",
-  Covered: "Cobertura",
   Create: "Criar",
   "Created by": "Criado por",
   Criterion: "Critério",
@@ -304,7 +292,6 @@ export const catalogue: Catalogue = {
   "Customer and details": "Cliente e detalhes",
   Daily: "Diariamente",
   Dark: "Escuro",
-  Date: "Data",
   "Date and time": "Data e hora",
   Day: "Dia",
   Deadline: "Prazo",
@@ -312,7 +299,6 @@ export const catalogue: Catalogue = {
   Decline: "Recusar",
   "Declined or withdrawn": "Recusado ou revogado",
   Delete: "Excluir",
-  "Delete history": "Excluir histórico",
   "Delete the report {0} for all supervisors?":
     "Excluir o relatório {0} para todos os supervisores?",
   "Delete the view {0}? Its conversations stay.":
@@ -360,8 +346,6 @@ export const catalogue: Catalogue = {
     "Cada chamada está em uma linha. Uma transferida conta onde foi atendida primeiro.",
   "Each caller becomes a contact. You can also import them.":
     "Cada chamador se torna um contato. Você também pode importá-los.",
-  "Each row has the start of an hour or half hour, and the calls that were offered.":
-    "Cada linha tem o início de uma hora ou meia hora e as chamadas recebidas.",
   "Each row needs a name and an e-mail address. Write skills like billing:80; lang.de.":
     "Cada linha precisa de nome e endereço de e-mail. Escreva as habilidades assim: billing:80; lang.de.",
   "Each row needs a number or an e-mail address. A known number updates its contact.":
@@ -398,7 +382,6 @@ export const catalogue: Catalogue = {
   "Entered the queue {0}.": "Entrou na fila {0}.",
   Erase: "Eliminar",
   Erasures: "Eliminações",
-  "Erlang A, with a patience of {0}": "Erlang A, com paciência de {0}",
   Error: "Erro",
   "Every call once, also after hours and if it ended in the menu.":
     "Cada chamada uma vez, inclusive fora do horário e se terminou no menu.",
@@ -432,7 +415,6 @@ export const catalogue: Catalogue = {
     "Para o endereço. Se ficar vazio, é criado a partir do título.",
   "Forbidden phrases": "Frases proibidas",
   Forecast: "Previsão",
-  "Forecast error": "Erro de previsão",
   "Forgot your password?": "Esqueceu sua senha?",
   Form: "Formulário",
   Formatting: "Formatação",
@@ -476,19 +458,16 @@ export const catalogue: Catalogue = {
   "Import articles": "Importar artigos",
   "Import as": "Importar como",
   "Import contacts": "Importar contatos",
-  "Import history": "Importar histórico",
   "Import leads": "Importar leads",
   "Import them too": "Importar também",
   "Import users": "Importar usuários",
   "Import {0} as": "Importar {0} como",
-  "Imported calls: {0}, from {1} to {2}.": "Chamadas importadas: {0}, de {1} a {2}.",
   "In a saved reply, {name} and {agent} are filled in.":
     "Em uma resposta pronta, {name} e {agent} são preenchidos.",
   "In an emergency, call {0} and say where you are. This reaches the services in {1}. Elsewhere, use a local phone.":
     "Em uma emergência, ligue para {0} e diga onde você está. A chamada chega aos serviços deste país: {1}. Em outro país, use um telefone local.",
   "In an hour": "Em uma hora",
   "In another tab": "Em outra aba",
-  "In each team's own time": "No horário local de cada equipe",
   "In progress": "Em andamento",
   "In reply to": "Em resposta a",
   "In reply to your story": "Em resposta ao seu story",
@@ -541,8 +520,6 @@ export const catalogue: Catalogue = {
   "Its market forbids this mode": "O mercado proíbe este modo",
   "Its market needs a recent do-not-call registry":
     "O mercado exige um cadastro Não Perturbe recente",
-  "Its shifts that have not begun are replaced.":
-    "Os turnos que ainda não começaram são substituídos.",
   Keep: "Manter",
   "Keep editing": "Continuar editando",
   "Keep this contact": "Manter este contato",
@@ -613,7 +590,6 @@ export const catalogue: Catalogue = {
     "A tradução automática comete erros. Confirme nomes e valores.",
   "Mail from a known address used to create a second contact. Undo a merge if these are two people.":
     "Antes, e-mails de um endereço conhecido criavam um segundo contato. Desfaça a mesclagem se forem duas pessoas.",
-  "Make an exception": "Abrir uma exceção",
   "Make it a note": "Transformar em nota",
   "Many short calls": "Muitas chamadas curtas",
   "Mark all as read": "Marcar tudo como lido",
@@ -649,10 +625,8 @@ export const catalogue: Catalogue = {
   Microphone: "Microfone",
   Mine: "Minhas",
   Minor: "Menor de idade",
-  "Minutes of each row": "Minutos de cada linha",
   "Minutes to snooze": "Minutos de adiamento",
   "Missed offers": "Ofertas perdidas",
-  "Missing agents, at most": "Déficit máximo de agentes",
   "Missing phrases": "Frases omitidas",
   Mode: "Modo",
   "Model-scored": "Pontuado por modelo",
@@ -667,8 +641,6 @@ export const catalogue: Catalogue = {
   Name: "Nome",
   "Name, number or e-mail address": "Nome, número ou e-mail",
   "Near target": "Perto do limite",
-  Needed: "Necessário",
-  "Needed hours": "Horas necessárias",
   "Needed no reply": "Não exigiu resposta",
   "Needs a reply": "Requer resposta",
   "Needs approval": "Requer aprovação",
@@ -725,7 +697,6 @@ export const catalogue: Catalogue = {
   "No other conversation has this number.": "Nenhuma outra conversa tem este número.",
   "No outcome": "Sem tabulação",
   "No password yet": "Ainda sem senha",
-  "No queue has had calls": "Nenhuma fila recebeu chamadas",
   "No queues are known yet": "Ainda não há filas conhecidas",
   "No shifts are planned for you": "Não há turnos planejados para você",
   "No such queue": "Fila inexistente",
@@ -741,7 +712,6 @@ export const catalogue: Catalogue = {
   "Nobody hears you": "Ninguém ouve você",
   "Nobody is late": "Ninguém está atrasado",
   "Nobody is waiting": "Ninguém está aguardando",
-  "Nobody was rostered or has worked": "Ninguém foi escalado nem trabalhou",
   None: "Nenhum",
   Normal: "Normal",
   "Not answered": "Não respondida",
@@ -802,7 +772,6 @@ export const catalogue: Catalogue = {
   "On hold": "Em espera",
   "On hold for {0}.": "Em espera por {0}.",
   "On hold since {0}.": "Em espera desde {0}.",
-  "On leave": "De folga",
   "On the allow list": "Na lista de permitidos",
   "On the block list": "Na lista de bloqueados",
   "On the website": "No site",
@@ -833,7 +802,6 @@ export const catalogue: Catalogue = {
   "Opening hours": "Horário de atendimento",
   "Or to a number": "Ou para um número",
   "Order from the catalogue": "Pedido do catálogo",
-  "Order of dates": "Ordem das datas",
   "Other contact": "Outro contato",
   "Other field": "Outro campo",
   "Other fields": "Outros campos",
@@ -861,7 +829,6 @@ export const catalogue: Catalogue = {
   "Pause transcript": "Pausar transcrição",
   "Paused for a few seconds after a missed offer.":
     "Pausa de alguns segundos após uma oferta perdida.",
-  "Peak time": "Horário de pico",
   Pending: "Pendente",
   "Perhaps not sent": "Talvez não enviada",
   "Perhaps the same person": "Talvez a mesma pessoa",
@@ -871,7 +838,6 @@ export const catalogue: Catalogue = {
   "Phone unreachable": "Telefone inacessível",
   "Pick up": "Capturar",
   "Place a legal hold": "Aplicar retenção legal",
-  "Planned: {0}": "Planejado: {0}",
   "Play a sound for new messages and mentions": "Tocar um som para novas mensagens e menções",
   "Play a tone": "Tocar um som",
   "Play from {0}": "Reproduzir a partir de {0}",
@@ -972,9 +938,6 @@ export const catalogue: Catalogue = {
   Roles: "Funções",
   Roster: "Escala",
   "Return them to the queue": "Devolvê-los à fila",
-  "Roster this week": "Montar a escala desta semana",
-  Rostered: "Escalado",
-  "Rostered hours": "Horas escaladas",
   "Rostered now: {0}": "Escalados agora: {0}",
   Row: "Linha",
   "Rows that can be imported: {0} of {1}.": "Linhas que podem ser importadas: {0} de {1}.",
@@ -1069,8 +1032,6 @@ export const catalogue: Catalogue = {
   Sheet: "Planilha",
   Shift: "Turno",
   Shifts: "Turnos",
-  "Shifts on these days are removed, unless they have begun.":
-    "Os turnos destes dias são removidos, a menos que já tenham começado.",
   "Short abandons": "Abandonos curtos",
   "Short abandons, not counted: {0}": "Abandonos curtos, não contados: {0}",
   "Show as text": "Mostrar como texto",
@@ -1093,8 +1054,6 @@ export const catalogue: Catalogue = {
   "Snoozed until {0}": "Adiada até {0}",
   "Some calls are not indexed yet. Search again in a moment.":
     "Algumas chamadas ainda não foram indexadas. Busque novamente em instantes.",
-  "Somebody else has changed this roster. Check it, and try again.":
-    "Outra pessoa alterou esta escala. Confira e tente novamente.",
   "Somebody else has changed this. Open it again.":
     "Outra pessoa alterou este item. Abra-o novamente.",
   "Sort by": "Ordenar por",
@@ -1286,8 +1245,6 @@ export const catalogue: Catalogue = {
   "This deletes the article in all languages.": "Isto exclui o artigo em todos os idiomas.",
   "This deletes the data, messages, cases, notes and recordings of {0}, and cannot be undone.":
     "Isto exclui os dados, mensagens, casos, notas e gravações de {0} e não pode ser desfeito.",
-  "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
-    "Isto exclui o histórico importado de {0}, com suas chamadas: {1}. Os tickets são mantidos.",
   "This ends your current call.": "Isso encerra sua chamada atual.",
   "This is your test call": "Esta é sua chamada de teste",
   "This link was already used, or has expired.": "Este link já foi usado ou expirou.",
@@ -1337,8 +1294,6 @@ export const catalogue: Catalogue = {
   "Unassigned conversations": "Conversas não atribuídas",
   "Unclear: {0}": "Incerto: {0}",
   Unconfirmed: "Sem confirmação",
-  Uncovered: "Sem cobertura",
-  "Uncovered half hours": "Meias horas sem cobertura",
   "Under “Import as”, choose the column that has: {0}.":
     "Em “Importar como”, escolha a coluna que contém: {0}.",
   Undo: "Desfazer",
@@ -1369,7 +1324,6 @@ export const catalogue: Catalogue = {
   "Visitor {0}": "Visitante {0}",
   Voicemail: "Caixa postal",
   "Voicemail in opening hours": "Caixa postal no horário de atendimento",
-  "Volume in each half hour": "Volume a cada meia hora",
   Wait: "Espera",
   "Wait for the customer": "Aguardar o cliente",
   Waited: "Esperou",
@@ -1405,8 +1359,6 @@ export const catalogue: Catalogue = {
   "Withdrawn reply": "Resposta retirada",
   "Within target": "Dentro do limite",
   "Words, a name, a number or an e-mail address": "Palavras, nome, número ou e-mail",
-  "Worked in shifts": "Trabalhado no turno",
-  "Worked outside": "Fora do turno",
   Workforce: "Planejamento",
   Working: "Atendendo",
   "Working on": "Atendimento atual",
