@@ -2,8 +2,8 @@ import { Card, type Columns, Table } from "ui";
 import { SLOW } from "ui/query";
 import { type Schemas, useQuery } from "../../platform/api";
 import { percent, span } from "../../platform/format";
-import { t } from "../../platform/language";
 import { useCaseTypes } from "../../records/cases/forms";
+import { t } from "../settings/language";
 
 export function Cases({ from, to }: { from: number; to: number }) {
   const report = useQuery("GET /v1/text-report", { from, to }, 3 * SLOW).data;

@@ -3,8 +3,8 @@ import { Button, Card, type Columns, Table } from "ui";
 import { SLOW } from "ui/query";
 import { type Schemas, useQuery } from "../../platform/api";
 import { percent } from "../../platform/format";
-import { t } from "../../platform/language";
 import { CALLS_OF_BOT, mediumName } from "../../records/conversations/names";
+import { t } from "../settings/language";
 import { type Selection, time } from "./tickets";
 
 /** Returns a function that gives the name to show for a configured channel. */

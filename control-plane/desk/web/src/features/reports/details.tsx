@@ -4,9 +4,9 @@ import { SLOW } from "ui/query";
 import { useParam } from "ui/router";
 import { type Schemas, useQuery, useUserNames } from "../../platform/api";
 import { formatTime, moment, percent, seconds } from "../../platform/format";
-import { t } from "../../platform/language";
 import { DownloadLink, Loaded } from "../../platform/page";
 import { namesById, useLabels } from "../../records/conversations/labels";
+import { t } from "../settings/language";
 import { useChannelNames } from "./channels";
 import { endOf, isText, type Selection, TicketCount, time } from "./tickets";
 

@@ -1,7 +1,7 @@
 // The headline figures, each with its definition.
 import type { Schemas } from "../../platform/api";
 import { count, duration, percent, seconds } from "../../platform/format";
-import { t } from "../../platform/language";
+import { t } from "../settings/language";
 import { time } from "./tickets";
 
 type Figures = Schemas["Figures"];

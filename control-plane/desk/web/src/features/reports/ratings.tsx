@@ -2,9 +2,9 @@ import { Card, type Columns, Empty, Status, url } from "ui";
 import { SLOW } from "ui/query";
 import { type Schemas, useUserNames } from "../../platform/api";
 import { moment } from "../../platform/format";
-import { t } from "../../platform/language";
 import { ListTable, usePages } from "../../platform/list";
 import { customerName, mediumName } from "../../records/conversations/names";
+import { t } from "../settings/language";
 import type { Selection } from "./tickets";
 
 const toneOf = (score: number) => (score >= 4 ? "ok" : score === 3 ? "warn" : "danger");

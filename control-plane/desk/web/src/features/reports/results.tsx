@@ -2,7 +2,7 @@
 import { Card, type Columns, Table } from "ui";
 import type { Schemas } from "../../platform/api";
 import { percent } from "../../platform/format";
-import { t } from "../../platform/language";
+import { t } from "../settings/language";
 import { countAbandoned } from "./figures";
 import { isText, nameOfResult, type Selection, TicketCount } from "./tickets";
 

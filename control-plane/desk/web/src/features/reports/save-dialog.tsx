@@ -6,7 +6,7 @@ import { navigate } from "ui/router";
 import { type Body, request, type Schemas, useQuery } from "../../platform/api";
 import { Choice, DangerButton, Field, FormDialog, type Values } from "../../platform/form";
 import { formatTime } from "../../platform/format";
-import { t } from "../../platform/language";
+import { t } from "../settings/language";
 
 type Definition = Body<"POST /v1/saved-reports">;
 

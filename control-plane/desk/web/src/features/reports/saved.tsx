@@ -3,8 +3,8 @@ import { Button, type Columns, dialog, Empty, Status, Table } from "ui";
 import { SLOW, useAction } from "ui/query";
 import { request, type Schemas, useQuery } from "../../platform/api";
 import { moment } from "../../platform/format";
-import { t } from "../../platform/language";
 import { Failure, Loaded, Page } from "../../platform/page";
+import { t } from "../settings/language";
 import { FREQUENCY_NAMES, PERIOD_NAMES, SaveDialog } from "./save-dialog";
 
 type Report = Schemas["SavedReport"];

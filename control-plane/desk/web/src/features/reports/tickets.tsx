@@ -2,10 +2,10 @@
 import { Button, type Columns, Dialog, dialog, Empty, target, url } from "ui";
 import { can, type Schemas, useUserNames } from "../../platform/api";
 import { DAY_MS, duration, moment, resultName, span, startOfDay } from "../../platform/format";
-import { t } from "../../platform/language";
 import { ListTable, usePages } from "../../platform/list";
 import { DownloadLink } from "../../platform/page";
 import type { Operations } from "../../schema";
+import { t } from "../settings/language";
 
 export type Selection = Operations["GET /v1/report"]["params"];
 

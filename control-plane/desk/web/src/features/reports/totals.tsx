@@ -2,7 +2,7 @@ import { Figure } from "ui";
 import { SLOW } from "ui/query";
 import { type Schemas, useQuery } from "../../platform/api";
 import { DAY_MS, moment } from "../../platform/format";
-import { t } from "../../platform/language";
+import { t } from "../settings/language";
 import { OF_CALLS, OF_TEXT } from "./figures";
 import type { Selection } from "./tickets";
 

@@ -6,12 +6,15 @@ export const catalogue = {
   "0 keeps the data. A legal hold keeps it too.":
     "0 conserva los datos. Una retención legal también.",
   "0 turns it off.": "0 lo desactiva.",
+  "90% within {0}": "El 90 % en {0}",
   "A built-in outcome that you remove gets its usual action.":
     "Una tipificación incluida que usted quite recupera su acción habitual.",
   "A call begins in the first.": "La llamada empieza en el primero.",
   "A call has lasted (minutes)": "Una llamada ha durado (minutos)",
   "A call is running long": "Una llamada se alarga",
   "A caller has waited (seconds)": "Quien llama ha esperado (segundos)",
+  "A caller who is transferred to a queue waits again, but not after a warm transfer. The service level and the abandon rate count waits.":
+    "Quien es transferido a una cola vuelve a esperar, salvo en una transferencia con consulta. El nivel de servicio y la tasa de abandono cuentan esperas.",
   "A case is opened": "Se abre un caso",
   "A case is overdue": "Vence un caso",
   "A case is resolved": "Se resuelve un caso",
@@ -49,6 +52,7 @@ export const catalogue = {
   "A team is the agents whose skills fit a queue. A confined agent reads only their queues and their own work.":
     "Un equipo lo forman los agentes cuyas habilidades encajan con una cola. Un agente restringido solo ve sus colas y su propio trabajo.",
   "A wait is too long": "Una espera es demasiado larga",
+  "Abandon rate": "Tasa de abandono",
   "Abandoned after (seconds)": "Abandonada tras (segundos)",
   "Access token": "Token de acceso",
   "Account SID": "SID de la cuenta",
@@ -89,6 +93,10 @@ export const catalogue = {
   "Agentless: plays a message": "Sin agente: reproduce un mensaje",
   "Agents at the peak": "Agentes en la hora punta",
   "Agents take it from Unassigned": "Los agentes lo toman de Sin asignar",
+  "All conversations": "Todas las conversaciones",
+  "All e-mail": "Todo el correo",
+  "All hours": "Todas las horas",
+  "All labels": "Todas las etiquetas",
   "All ring at once.": "Suenan todos a la vez.",
   "Also agents who do not speak the customer's language":
     "También agentes que no hablan el idioma del cliente",
@@ -104,9 +112,11 @@ export const catalogue = {
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "Responda al correo en la misma bandeja. Necesita sus datos de IMAP y SMTP.",
   "Answer target (seconds)": "Objetivo de atención (segundos)",
+  "Answer time": "Tiempo de respuesta",
   "Answer to a goodbye": "Respuesta a una despedida",
   "Answer to a greeting": "Respuesta a un saludo",
   "Answer to thanks": "Respuesta a un agradecimiento",
+  "Answered after a transfer": "Atendidas tras transferencia",
   "Answered although their article was hidden": "Respondidas aunque su artículo estaba oculto",
   "Answered directly": "Respondidas directamente",
   Answers: "Respuestas",
@@ -164,6 +174,7 @@ export const catalogue = {
   "Branch {0}": "Rama {0}",
   Branches: "Ramas",
   "Business account ID": "ID de la cuenta de empresa",
+  "Business hours": "Horario de atención",
   "Button for no": "Botón para no",
   "Button for yes": "Botón para sí",
   Buttons: "Botones",
@@ -180,6 +191,8 @@ export const catalogue = {
   "Calling hours": "Horario de llamadas",
   "Calls and messages wait in a queue until an agent is free.":
     "Las llamadas y los mensajes esperan en una cola hasta que haya un agente libre.",
+  "Calls of agents, call-backs and campaigns that the customer answered.":
+    "Llamadas de agentes, devoluciones de llamada y llamadas de campañas que el cliente contestó.",
   "Calls ring while an agent has a chat": "Las llamadas suenan mientras un agente tiene un chat",
   "Calls ring while an agent has an open e-mail":
     "Las llamadas suenan mientras un agente tiene un correo abierto",
@@ -203,6 +216,8 @@ export const catalogue = {
     "Los chats incluyen SMS y mensajería. Un mensaje de voz nunca impide que suenen llamadas.",
   Checking: "Comprobando",
   Choices: "Opciones",
+  "Choose a channel and filters under Reports, and click Save report.":
+    "Elija un canal y filtros en Informes y pulse Guardar informe.",
   "Choose a day to change its shift or leave.": "Elija un día para cambiar su turno o ausencia.",
   "Choose a menu": "Elija un menú",
   "Choose an agent.": "Elija un agente.",
@@ -218,6 +233,7 @@ export const catalogue = {
   Colour: "Color",
   "Coming days": "Próximos días",
   "Command line": "Línea de comandos",
+  Comment: "Comentario",
   "Compare the answers": "Comparar las respuestas",
   "Complaints about an answer": "Quejas sobre una respuesta",
   Condition: "Condición",
@@ -229,23 +245,32 @@ export const catalogue = {
   "Connect a mailbox": "Conecte un buzón",
   Connection: "Conexión",
   "Conversations at once": "Conversaciones a la vez",
+  "Conversations that began to wait for a person, each counted once.":
+    "Conversaciones que empezaron a esperar a una persona, contadas una sola vez.",
+  "Conversations that were last resolved in this period.":
+    "Conversaciones que se resolvieron por última vez en este periodo.",
   "Copy Monday to all weekdays": "Copiar el lunes a todos los días laborables",
   "Corrects the calendar after the moon sighting, such as 1448-09 and 2027-02-09.":
     "Corrige el calendario tras avistar la luna, por ejemplo 1448-09 y 2027-02-09.",
   "Count as an answering machine": "Contar como contestador",
+  "Counted hours": "Horas que cuentan",
   Covered: "Cobertura",
   "Customers wait while no agent fits (seconds)":
     "Hay clientes en espera sin agente apto (segundos)",
+  Daily: "Cada día",
   "Damaged goods": "Mercancía dañada",
   "Data and actions": "Datos y acciones",
   "Data region": "Región de los datos",
   Date: "Fecha",
   Days: "Días",
   Declined: "Rechazado",
+  "Declined or withdrawn": "Rechazadas o retiradas",
   Default: "Predeterminado",
   "Delete after (days)": "Eliminar tras (días)",
   "Delete history": "Eliminar historial",
   "Delete step": "Eliminar el paso",
+  "Delete the report {0} for all supervisors?":
+    "¿Eliminar el informe {0} para todos los supervisores?",
   "Delete the step {0}?": "¿Eliminar el paso {0}?",
   Deleted: "Eliminado",
   Differences: "Diferencias",
@@ -256,6 +281,8 @@ export const catalogue = {
   "E-mail address": "Dirección de correo",
   "E-mail is assigned during a call": "Se asigna correo durante una llamada",
   "E-mail to users": "Correo a los usuarios",
+  "Each call is in one row. A transferred call counts where it was first answered.":
+    "Cada llamada está en una fila. Una transferida cuenta donde se atendió primero.",
   "Each gets a link to log in, a role and skills.":
     "Cada uno recibe un enlace de acceso, un rol y habilidades.",
   "Each row has a question, and the article that should answer it. Leave that empty if the question is off-topic. The file replaces the earlier one.":
@@ -287,6 +314,8 @@ export const catalogue = {
   "Every agent": "Todos los agentes",
   "Every agent is in this team, because the queue can do without skills.":
     "Todos los agentes están en este equipo, porque la cola no exige habilidades.",
+  "Every call once, also after hours and if it ended in the menu.":
+    "Cada llamada una vez, también fuera de horario y si terminó en el menú.",
   "Every condition that you fill in must hold.":
     "Deben cumplirse todas las condiciones que rellene.",
   "Every year": "Cada año",
@@ -302,6 +331,10 @@ export const catalogue = {
   "Filler words": "Muletillas",
   "First day": "Primer día",
   "First days of Hijri months": "Primeros días de los meses del calendario islámico",
+  "First response": "Primera respuesta",
+  "First responses in time, as a share of those that were answered, abandoned or overdue.":
+    "Proporción de primeras respuestas a tiempo entre las conversaciones respondidas, abandonadas o vencidas.",
+  "First-contact resolution": "Resolución en el primer contacto",
   Folder: "Carpeta",
   "For numbers that are written without a country code.":
     "Para números escritos sin prefijo de país.",
@@ -312,6 +345,7 @@ export const catalogue = {
   Formal: "Formal",
   "Format of replies": "Formato de las respuestas",
   Formatted: "Con formato",
+  "Former recipient": "Antiguo destinatario",
   "Free to take": "Libre",
   'Further outcomes that mean "Do not call"': "Otras tipificaciones que significan «No llamar»",
   "Further statuses": "Otros estados",
@@ -328,8 +362,15 @@ export const catalogue = {
   "Grant type": "Tipo de concesión",
   Greetings: "Saludos",
   "Greetings for agents": "Saludos para los agentes",
+  "Group by": "Agrupar por",
   "Grouped if most words are the same": "Se agrupan si coinciden casi todas las palabras",
   "Groups of tests": "Grupos de pruebas",
+  "Half of the conversations took no longer to resolve, without the time spent waiting for the customer.":
+    "La mitad de las conversaciones se resolvió en este tiempo o menos, sin contar el tiempo de espera al cliente.",
+  "Half of the customers waited no longer for a person's first reply.":
+    "La mitad de los clientes esperó este tiempo o menos la primera respuesta de una persona.",
+  "Half of the later replies took no longer.":
+    "La mitad de las respuestas posteriores tardó este tiempo o menos.",
   "Hand over": "Pasar a un agente",
   "Handed over": "Pasadas a una persona",
   "Handle time (seconds)": "Tiempo de gestión (segundos)",
@@ -365,7 +406,12 @@ export const catalogue = {
     "En la UE hay que informar al cliente de que es automático.",
   "In the last 7 days": "En los últimos 7 días",
   "In the lead's own time zone.": "En la zona horaria del contacto.",
+  "In time": "A tiempo",
   "Inactive contacts": "Contactos inactivos",
+  Incoming: "Entrantes",
+  "Incoming also counts calls that reached no queue, short abandons, and conversations without a reply. A voicemail is also among the calls.":
+    "«Entrantes» incluye las llamadas que no llegaron a una cola, los abandonos cortos y las conversaciones sin respuesta. Un mensaje de voz figura también entre las llamadas.",
+  "Incoming calls": "Llamadas entrantes",
   "Incoming server (IMAP)": "Servidor de entrada (IMAP)",
   Informal: "Informal",
   Inputs: "Entradas",
@@ -381,6 +427,8 @@ export const catalogue = {
   "It has failed, because there is no example response.":
     "Ha fallado porque no hay una respuesta de ejemplo.",
   "It has not been changed yet": "Aún no se ha cambiado",
+  "It keeps the page's channel, filters and grouping. All supervisors see it.":
+    "Conserva el canal, los filtros y la agrupación de la página. Lo ven todos los supervisores.",
   "It must name you, and a number to call back.":
     "Debe decir quién es usted y un número al que llamar.",
   "It needs a chat engine in desk.toml.": "Necesita un motor de chat en desk.toml.",
@@ -417,6 +465,7 @@ export const catalogue = {
   "Last choice of an offer": "Última opción de una oferta",
   "Last closed day": "Último día cerrado",
   "Last day": "Último día",
+  "Last result": "Último resultado",
   "Lead over the next article": "Ventaja sobre el siguiente artículo",
   Leave: "Ausencias",
   Left: "Izquierda",
@@ -444,6 +493,9 @@ export const catalogue = {
   "Mask a code that follows": "Ocultar el código que sigue",
   "Mask what follows": "Ocultar lo que sigue",
   Match: "Coincidencia",
+  "Median first response": "Primera respuesta (mediana)",
+  "Median next response": "Siguiente respuesta (mediana)",
+  "Median resolution": "Resolución (mediana)",
   Membership: "Membresía",
   "Menu for voicemail and challenges": "Menú para el buzón de voz y las verificaciones",
   Message: "Mensaje",
@@ -461,6 +513,7 @@ export const catalogue = {
   "Missing agents, at most": "Máximo de agentes que faltan",
   "Mistaken for": "Se confunde con",
   Month: "Mes",
+  Monthly: "Cada mes",
   "Most SMS segments that a user may send in a day":
     "Máximo de segmentos SMS que un usuario puede enviar al día",
   "Most abandoned calls (%)": "Máximo de llamadas abandonadas (%)",
@@ -482,6 +535,7 @@ export const catalogue = {
   "National do-not-call registry": "Registro nacional de no llamar",
   Needed: "Necesario",
   "Needed hours": "Horas necesarias",
+  "Needed no reply": "No requería respuesta",
   "Needs attention": "Requiere atención",
   Negations: "Negaciones",
   "Negative words": "Palabras negativas",
@@ -494,10 +548,14 @@ export const catalogue = {
   "New queue": "Cola nueva",
   "New skill": "Nueva habilidad",
   "New step": "Paso nuevo",
+  "Next response": "Siguiente respuesta",
+  "Next: {0}": "Próximo: {0}",
   No: "No",
   "No agent for {0}": "Sin agente para {0}",
   "No agent has its skills.": "Ningún agente tiene las habilidades de esta cola.",
   "No available agent can take them.": "Ningún agente disponible puede atenderlos.",
+  "No call has ended in this period": "Ninguna llamada terminó en este periodo",
+  "No conversation has begun in this period": "Ninguna conversación empezó en este periodo",
   "No customer sees this, and no connector is called.":
     "Ningún cliente ve esto y no se llama a ningún conector.",
   "No draft has been published yet": "Aún no se ha publicado ningún borrador",
@@ -508,7 +566,12 @@ export const catalogue = {
   "No, change the current one": "No, cambiar el actual",
   "Nobody can answer. Give an agent the skills, or ask for fewer.":
     "Nadie puede atender. Dé las habilidades a un agente o exija menos.",
+  "Nobody has rated a conversation in this period":
+    "Nadie ha valorado una conversación en este periodo",
   "Nobody was rostered or has worked": "Nadie tenía turno ni ha trabajado",
+  "Not answered: {0}": "Sin contestar: {0}",
+  "Not sent": "No enviado",
+  "Not sent to {0}": "No enviado a {0}",
   "Not used": "Sin usar",
   "Nothing has been changed yet": "Aún no se ha cambiado nada",
   "Nothing uses these hours yet, so they have no effect.":
@@ -517,12 +580,15 @@ export const catalogue = {
   "Numbers of emergency services": "Números de los servicios de emergencia",
   "Numbers to ring": "Números a los que llamar",
   "OAuth login": "Acceso con OAuth",
+  Occupancy: "Ocupación",
+  "Of these, after a transfer": "De ellas, tras transferencia",
   "Of those right": "De ellas, correctas",
   "Off in all text channels": "Inactivo en todos los canales de texto",
   "Off-topic questions answered": "Preguntas ajenas al tema respondidas",
   Offer: "Ofrecimiento",
   "Offer the help centre in the widget": "Ofrecer el centro de ayuda en el widget",
   "Offer to stop further calls": "Ofrecer no recibir más llamadas",
+  Offered: "Recibidas",
   "Offers {0}": "Ofrece {0}",
   "On calls (seconds)": "En llamadas (segundos)",
   "On in {0} channels": "Activo en {0} canales",
@@ -534,6 +600,7 @@ export const catalogue = {
     "Solo un administrador puede verlo y publicarlo.",
   "Only during": "Solo durante",
   "Only flows may run it": "Solo pueden ejecutarla los flujos",
+  "Only on request": "Solo a petición",
   "Only report": "Solo informar",
   "Only supervisors read what customers have written":
     "Solo los supervisores leen lo que han escrito los clientes",
@@ -548,6 +615,7 @@ export const catalogue = {
   "Order tracking": "Seguimiento de pedidos",
   "Otherwise a caller who chose German needs an agent with the skill lang.de.":
     "Si no, quien elige alemán necesita un agente con la habilidad lang.de.",
+  "Outbound, answered": "Salientes contestadas",
   Outcomes: "Tipificaciones",
   "Outcomes of conversations": "Tipificaciones de conversaciones",
   "Outgoing server (SMTP)": "Servidor de salida (SMTP)",
@@ -577,6 +645,10 @@ export const catalogue = {
   "Predictive: more calls than free agents": "Predictivo: más llamadas que agentes libres",
   "Prefer the last agent for (days)": "Preferir al último agente durante (días)",
   "Preview: the agent decides to call": "Vista previa: el agente decide llamar",
+  "Previous month": "Mes anterior",
+  "Previous period": "Periodo anterior",
+  "Previous period: {0}": "Periodo anterior: {0}",
+  "Previous week": "Semana anterior",
   "Progressive: one call for each free agent": "Progresivo: una llamada por agente libre",
   "Prompt in {0}": "Locución en {0}",
   Publications: "Publicaciones",
@@ -590,8 +662,12 @@ export const catalogue = {
   "Questions before a purchase": "Preguntas antes de comprar",
   "Questions for the chat model": "Preguntas para el modelo de chat",
   "Queue for the message": "Cola para el mensaje",
+  Ratings: "Valoraciones",
   "Read-back of a code": "Repetición de un código",
   "Reasons for being away": "Motivos de ausencia",
+  Recipients: "Destinatarios",
+  "Recipients who may no longer read reports: {0}":
+    "Destinatarios que ya no pueden leer informes: {0}",
   "Record agents' outbound calls": "Grabar las llamadas salientes de los agentes",
   "Record the calls": "Grabar las llamadas",
   "Record your voice": "Grabar su voz",
@@ -605,10 +681,14 @@ export const catalogue = {
   "Removes an empty entry.": "Quita una entrada vacía.",
   "Removes “{0}”.": "Quita «{0}».",
   "Renew within (days)": "Renovar en (días)",
+  "Reopened: {0}": "Reabiertas: {0}",
   Repair: "Reparación",
+  "Repeat contacts: {0}": "Contactos repetidos: {0}",
   Replies: "Respuestas",
   "Reply target (minutes)": "Objetivo de respuesta (minutos)",
   "Reply window (hours)": "Plazo de respuesta (horas)",
+  "Reports can be sent once an administrator has added an e-mail channel.":
+    "Los informes podrán enviarse cuando un administrador añada un canal de correo.",
   "Request to the supervisor": "Solicitud al supervisor",
   Requests: "Peticiones",
   "Requests for a person": "Peticiones de una persona",
@@ -618,6 +698,7 @@ export const catalogue = {
   "Require an authenticator app": "Exigir una aplicación de autenticación",
   "Required phrases": "Frases obligatorias",
   "Required prefixes of the caller ID": "Prefijos obligatorios del identificador de llamada",
+  "Resolution time": "Tiempo de resolución",
   "Resolve idle conversations": "Resolver conversaciones inactivas",
   "Resolve within (hours)": "Resolver en (horas)",
   "Resolved as": "Resuelta como",
@@ -627,6 +708,7 @@ export const catalogue = {
   "Restore this version": "Restaurar esta versión",
   "Restoring this version makes these changes. Secrets stay as they are.":
     "Restaurar esta versión hace estos cambios. Los secretos no cambian.",
+  Results: "Resultados",
   "Review the changes": "Revisar los cambios",
   "Review the changes ({0})": "Revisar los cambios ({0})",
   Right: "Derecha",
@@ -653,15 +735,19 @@ export const catalogue = {
   "Runs {0}": "Ejecuta {0}",
   "SMS through Kannel": "SMS mediante Kannel",
   "SMS through Twilio": "SMS mediante Twilio",
+  Satisfaction: "Satisfacción",
   "Save a test conversation, and the bot must repeat it.":
     "Guarde una conversación de prueba y el bot tendrá que repetirla.",
   "Save as a draft": "Guardar como borrador",
   "Save as a test": "Guardar como prueba",
   "Save my version": "Guardar mi versión",
+  "Save report": "Guardar informe",
+  "Saved reports": "Informes guardados",
   Say: "Decir",
   "Says a phrase": "Dice una frase",
   "Says “{0}”": "Dice «{0}»",
   Scope: "Ámbito",
+  Score: "Puntuación",
   "Search articles": "Buscar artículos",
   "Search for": "Buscar",
   "Secret for members' tokens (optional)": "Secreto para los tokens de miembros (opcional)",
@@ -669,10 +755,14 @@ export const catalogue = {
     "Seleccione un paso para cambiarlo o para añadir otro después.",
   "Send an e-mail about unread notifications":
     "Enviar un correo sobre las notificaciones no leídas",
+  "Send by e-mail": "Enviar por correo",
+  "Send now": "Enviar ahora",
   "Send the request to": "Enviar la solicitud a",
   "Send without logging in": "Enviar sin iniciar sesión",
   "Sender's number": "Número del remitente",
   "Senders of web forms": "Remitentes de formularios web",
+  "Sending to {0}": "Enviando a {0}",
+  "Sent to {0}": "Enviado a {0}",
   "Server that verifies senders": "Servidor que verifica a los remitentes",
   "Service account": "Cuenta de servicio",
   "Service level (%)": "Nivel de servicio (%)",
@@ -682,8 +772,11 @@ export const catalogue = {
   "Set variables": "Asignar variables",
   "Set your opening hours": "Defina su horario de atención",
   "Sets it to “{0}”.": "Lo establece en «{0}».",
+  "Share of all calls": "Parte de todas las llamadas",
   "Shifts on these days are removed, unless they have begun.":
     "Los turnos de estos días se eliminan, salvo que hayan empezado.",
+  "Short abandons": "Abandonos cortos",
+  "Short abandons, not counted: {0}": "Abandonos cortos, no contados: {0}",
   "Show as TOML": "Mostrar como TOML",
   "Show it in the navigation": "Mostrarla en la navegación",
   "Show the answers": "Mostrar las respuestas",
@@ -697,6 +790,7 @@ export const catalogue = {
   "Simulated. A test reaches no connector.": "Simulado. Una prueba no llega a ningún conector.",
   "Since {0}": "Desde: {0}",
   Skipped: "Omitido",
+  "Skipped after a restore": "Omitido tras una restauración",
   "Somebody else has changed this meanwhile.": "Otra persona lo ha cambiado mientras tanto.",
   "Somebody else has changed this roster. Check it, and try again.":
     "Otra persona ha cambiado estos turnos. Revíselos y vuelva a intentarlo.",
@@ -705,6 +799,7 @@ export const catalogue = {
     "Alguien ha publicado un cambio después de este borrador. Guárdelo de nuevo o descártelo.",
   "Something else has this name.": "Este nombre ya está en uso.",
   "Something has changed since this run.": "Algo ha cambiado desde esta ejecución.",
+  "Sort by": "Ordenar por",
   "Sound file": "Archivo de audio",
   "Source of an answer": "Fuente de una respuesta",
   Sources: "Fuentes",
@@ -715,6 +810,7 @@ export const catalogue = {
   "Starting the tests…": "Iniciando las pruebas…",
   "Starts {0}": "Inicia {0}",
   Steps: "Pasos",
+  "Still waiting": "Sigue esperando",
   Subscription: "Suscripción",
   "Survey or voice app": "Encuesta o aplicación de voz",
   "Talking over the customer": "Interrumpir al cliente",
@@ -758,6 +854,10 @@ export const catalogue = {
   "The last hour is below target, with at least (customers)":
     "La última hora está bajo el objetivo, con al menos (clientes)",
   "The last run has failed: {0}": "La última ejecución ha fallado: {0}",
+  "The mean time for which an answered conversation was open with an agent.":
+    "Tiempo medio que una conversación respondida estuvo abierta con un agente.",
+  "The mean time of talk, hold and wrap-up of an answered call.":
+    "Tiempo medio de conversación, retención y cierre de una llamada atendida.",
   "The preview appears when the hours are complete.":
     "La vista previa aparece cuando el horario está completo.",
   "The prompt of {0} may still offer it: “{1}”":
@@ -767,6 +867,17 @@ export const catalogue = {
     "El nivel de servicio a lo largo del día, con el objetivo como línea discontinua",
   "The share of customers to answer in time. An empty field stands for {0}, the goal in Workforce.":
     "La proporción de clientes que deben recibir respuesta a tiempo. Un campo vacío equivale a {0}, el objetivo de Planificación.",
+  "The share of first contacts that an agent answered, and after which the customer did not call or write again within 7 days. A contact is a first one if there was none in the 7 days before. The figure is final 7 days after the period.":
+    "La parte de los primeros contactos atendidos tras los que el cliente no volvió a llamar ni a escribir en 7 días. Un contacto es el primero si no hubo otro en los 7 días anteriores. La cifra es definitiva 7 días después del periodo.",
+  "The share of ratings that are 4 or 5 out of 5.": "Proporción de valoraciones de 4 o 5 sobre 5.",
+  "The share of the agents' available and busy time in which they were busy, on any channel.":
+    "Proporción del tiempo disponible y ocupado de los agentes en que estuvieron ocupados, en cualquier canal.",
+  "The share of the same conversations in which a web visitor left without a reply or an address.":
+    "Proporción de esas mismas conversaciones en que un visitante web se fue sin recibir respuesta ni dejar una dirección.",
+  "The share of the same waits in which the caller hung up.":
+    "La parte de esas mismas esperas en las que el llamante colgó.",
+  "The share of the waits in a queue that were answered within the target. Call-backs and short abandons, which are hang-ups within 5 seconds, do not count.":
+    "La parte de las esperas en cola atendidas dentro del objetivo. No cuentan las devoluciones de llamada ni los abandonos cortos, es decir, colgar en 5 segundos.",
   "The sound file cannot be loaded.": "No se puede cargar el archivo de audio.",
   "The subject has one of": "El asunto contiene alguno de estos términos",
   "The subject or the message has one of":
@@ -821,15 +932,19 @@ export const catalogue = {
   "Thresholds of the search by words": "Umbrales de la búsqueda por palabras",
   "Time limit (minutes)": "Límite de tiempo (minutos)",
   "Time limit (seconds)": "Límite de tiempo (segundos)",
+  "Times: median / 90th percentile": "Tiempos: mediana / percentil 90",
   "To open again earlier, remove this entry from the holidays.":
     "Para abrir antes, quite esta entrada de los festivos.",
   "Token URL": "URL del token",
   "Token of the bot": "Token del bot",
   "Too many are waiting": "Hay demasiados en espera",
   "Too many wait in a queue (customers)": "Demasiados esperan en una cola (clientes)",
+  Total: "Total",
   Totals: "Totales",
   "Transcribe what callers say while they wait": "Transcribir lo que se dice durante la espera",
   Transcripts: "Transcripciones",
+  Transfers: "Transferencias",
+  "Transfers: {0}": "Transferencias: {0}",
   "Translate: {0}": "Traducir: {0}",
   "Trunks that are not screened": "Troncales que no se filtran",
   "Try it on a test page": "Pruébelo en una página de prueba",
@@ -868,12 +983,17 @@ export const catalogue = {
   "Visitors who leave get no reply. Add a mailbox, and choose it under Visitors.":
     "Los visitantes que se van no reciben respuesta. Añada un buzón y elíjalo en Visitantes.",
   Vocabulary: "Vocabulario",
+  "Voicemail in opening hours": "Buzón de voz en horario de atención",
   "Volume in each half hour": "Volumen por media hora",
   "Wait for the last agent (seconds)": "Esperar al último agente (segundos)",
   "Waiting in {0}: {1}.": "En espera en {0}: {1}.",
+  Waits: "Esperas",
+  "Waits in a queue": "Esperas en cola",
+  "Warm transfer": "Transferencia con consulta",
   "Web chat": "Chat web",
   Website: "Sitio web",
   Websites: "Sitios web",
+  Weekly: "Cada semana",
   "Weekly hours": "Horario semanal",
   "Welcome text": "Texto de bienvenida",
   "Welcome to Voxmesh": "Le damos la bienvenida a Voxmesh",
@@ -882,6 +1002,7 @@ export const catalogue = {
     "Lo que devuelve cada acción de un conector, en JSON. Una acción sin respuesta falla.",
   "What each outcome does": "Qué hace cada tipificación",
   "What is masked is lost.": "Lo que se oculta se pierde.",
+  "What these figures mean": "Qué significan estas cifras",
   When: "Cuando",
   "When an answer did not help": "Si una respuesta no ha servido",
   "When closed": "Si está cerrado",
@@ -937,6 +1058,7 @@ export const catalogue = {
   "Written by the model": "Escrito por el modelo",
   "Wrong or missed": "Erróneas u omitidas",
   Yes: "Sí",
+  Yesterday: "Ayer",
   "You are always open": "Siempre está abierto",
   "You begin with one. Add another for each team, such as sales or billing.":
     "Empieza con una. Añada otra para cada equipo, como ventas o facturación.",
@@ -964,7 +1086,9 @@ export const catalogue = {
   "Zoom in": "Acercar",
   "Zoom out": "Alejar",
   "{0} (does not exist)": "{0} (no existe)",
+  "{0} answered": "{0} {0, plural, one {atendida} many {atendidas} other {atendidas}}",
   "{0} did not say": "{0} no lo dijo",
+  "{0} got a reply": "{0} con respuesta",
   "{0} has talked for {1}.": "{0} lleva {1} hablando.",
   "{0} in {1} since {2}.": "{0} en {1} desde las {2}.",
   "{0} in {1}: the longest wait is {2}.": "{0} en {1}: la espera más larga es de {2}.",
@@ -975,6 +1099,7 @@ export const catalogue = {
   "{0} of {1} on the roster are logged in": "Conectados: {0} de {1} de turno",
   "{0} of {1} passed at {2}": "{0} de {1} superadas ({2})",
   "{0} the week before": "{0} la semana anterior",
+  "{0} to answer": "{0} hasta responder",
   "{0}, from": "{0}, desde",
   "{0}, now leads to {1}": "{0}, ahora lleva a {1}",
   "{0}, until": "{0}, hasta",

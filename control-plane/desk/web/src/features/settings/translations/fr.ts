@@ -8,12 +8,15 @@ export const catalogue: typeof es = {
   "0 keeps the data. A legal hold keeps it too.":
     "0 conserve les données. Un gel juridique les conserve aussi.",
   "0 turns it off.": "0 pour désactiver.",
+  "90% within {0}": "90 % en {0} au plus",
   "A built-in outcome that you remove gets its usual action.":
     "Une qualification intégrée que vous retirez reprend son action habituelle.",
   "A call begins in the first.": "Un appel commence dans la première.",
   "A call has lasted (minutes)": "Un appel dure depuis (minutes)",
   "A call is running long": "Un appel dure longtemps",
   "A caller has waited (seconds)": "Un appelant attend depuis (secondes)",
+  "A caller who is transferred to a queue waits again, but not after a warm transfer. The service level and the abandon rate count waits.":
+    "Un appelant transféré vers une file attend de nouveau, sauf après un transfert accompagné. Le niveau de service et le taux d’abandon comptent les attentes.",
   "A case is opened": "Un dossier est ouvert",
   "A case is overdue": "Un dossier est en retard",
   "A case is resolved": "Un dossier est résolu",
@@ -51,6 +54,7 @@ export const catalogue: typeof es = {
   "A team is the agents whose skills fit a queue. A confined agent reads only their queues and their own work.":
     "Une équipe regroupe les agents dont les compétences conviennent à une file. Un agent restreint ne voit que ses files et son propre travail.",
   "A wait is too long": "Une attente est trop longue",
+  "Abandon rate": "Taux d’abandon",
   "Abandoned after (seconds)": "Abandon après (secondes)",
   "Access token": "Jeton d’accès",
   "Account SID": "SID du compte",
@@ -91,6 +95,10 @@ export const catalogue: typeof es = {
   "Agentless: plays a message": "Sans agent : diffuse un message",
   "Agents at the peak": "Agents au pic",
   "Agents take it from Unassigned": "Les agents la prennent dans Non attribuées",
+  "All conversations": "Toutes les conversations",
+  "All e-mail": "Tous les e-mails",
+  "All hours": "Toutes les heures",
+  "All labels": "Toutes les étiquettes",
   "All ring at once.": "Tous sonnent en même temps.",
   "Also agents who do not speak the customer's language":
     "Aussi les agents qui ne parlent pas la langue du client",
@@ -105,9 +113,11 @@ export const catalogue: typeof es = {
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "Répondez aux e-mails dans la même boîte de réception. Il vous faut les paramètres IMAP et SMTP.",
   "Answer target (seconds)": "Objectif de décroché (secondes)",
+  "Answer time": "Délai de décroché",
   "Answer to a goodbye": "Réponse à un au revoir",
   "Answer to a greeting": "Réponse à une salutation",
   "Answer to thanks": "Réponse à un remerciement",
+  "Answered after a transfer": "Décrochés après transfert",
   "Answered although their article was hidden": "Réponse donnée bien que l’article soit masqué",
   "Answered directly": "Réponse directe",
   Answers: "Réponses",
@@ -165,6 +175,7 @@ export const catalogue: typeof es = {
   "Branch {0}": "Branche {0}",
   Branches: "Branches",
   "Business account ID": "ID du compte professionnel",
+  "Business hours": "Heures ouvrées",
   "Button for no": "Bouton pour non",
   "Button for yes": "Bouton pour oui",
   Buttons: "Boutons",
@@ -181,6 +192,8 @@ export const catalogue: typeof es = {
   "Calling hours": "Horaires d’appel",
   "Calls and messages wait in a queue until an agent is free.":
     "Les appels et les messages attendent dans une file qu’un agent soit libre.",
+  "Calls of agents, call-backs and campaigns that the customer answered.":
+    "Appels d’agents, rappels et appels de campagne auxquels le client a répondu.",
   "Calls ring while an agent has a chat": "Les appels sonnent quand un agent a un chat",
   "Calls ring while an agent has an open e-mail":
     "Les appels sonnent quand un agent a un e-mail ouvert",
@@ -204,6 +217,8 @@ export const catalogue: typeof es = {
     "Les chats incluent les SMS et les messageries. Un message vocal n’empêche jamais les appels de sonner.",
   Checking: "Vérification en cours",
   Choices: "Choix",
+  "Choose a channel and filters under Reports, and click Save report.":
+    "Choisissez un canal et des filtres dans Rapports, puis cliquez sur Enregistrer le rapport.",
   "Choose a day to change its shift or leave.":
     "Choisissez un jour pour modifier sa vacation ou son congé.",
   "Choose a menu": "Choisissez un menu",
@@ -221,6 +236,7 @@ export const catalogue: typeof es = {
   Colour: "Couleur",
   "Coming days": "Prochains jours",
   "Command line": "Ligne de commande",
+  Comment: "Commentaire",
   "Compare the answers": "Comparer les réponses",
   "Complaints about an answer": "Plaintes sur une réponse",
   Condition: "Condition",
@@ -232,23 +248,32 @@ export const catalogue: typeof es = {
   "Connect a mailbox": "Connectez une boîte e-mail",
   Connection: "Connexion",
   "Conversations at once": "Conversations simultanées",
+  "Conversations that began to wait for a person, each counted once.":
+    "Conversations mises en attente d’un agent, comptées une seule fois.",
+  "Conversations that were last resolved in this period.":
+    "Conversations résolues pour la dernière fois sur cette période.",
   "Copy Monday to all weekdays": "Copier le lundi sur tous les jours ouvrés",
   "Corrects the calendar after the moon sighting, such as 1448-09 and 2027-02-09.":
     "Corrige le calendrier après l’observation de la lune, par exemple 1448-09 et 2027-02-09.",
   "Count as an answering machine": "Compter comme un répondeur",
+  "Counted hours": "Heures prises en compte",
   Covered: "Couverture",
   "Customers wait while no agent fits (seconds)":
     "Des clients attendent sans agent qui convienne (secondes)",
+  Daily: "Chaque jour",
   "Damaged goods": "Marchandise endommagée",
   "Data and actions": "Données et actions",
   "Data region": "Région des données",
   Date: "Date",
   Days: "Jours",
   Declined: "Refusé",
+  "Declined or withdrawn": "Refusé ou retiré",
   Default: "Par défaut",
   "Delete after (days)": "Supprimer après (jours)",
   "Delete history": "Supprimer l’historique",
   "Delete step": "Supprimer l’étape",
+  "Delete the report {0} for all supervisors?":
+    "Supprimer le rapport {0} pour tous les superviseurs ?",
   "Delete the step {0}?": "Supprimer l’étape {0} ?",
   Deleted: "Supprimé",
   Differences: "Différences",
@@ -259,6 +284,8 @@ export const catalogue: typeof es = {
   "E-mail address": "Adresse e-mail",
   "E-mail is assigned during a call": "Les e-mails sont attribués pendant un appel",
   "E-mail to users": "E-mails aux utilisateurs",
+  "Each call is in one row. A transferred call counts where it was first answered.":
+    "Chaque appel figure dans une seule ligne. Un appel transféré compte là où il a d’abord été décroché.",
   "Each gets a link to log in, a role and skills.":
     "Chacun reçoit un lien de connexion, un rôle et des compétences.",
   "Each row has a question, and the article that should answer it. Leave that empty if the question is off-topic. The file replaces the earlier one.":
@@ -290,6 +317,8 @@ export const catalogue: typeof es = {
   "Every agent": "Tous les agents",
   "Every agent is in this team, because the queue can do without skills.":
     "Tous les agents font partie de cette équipe, car la file n’exige aucune compétence.",
+  "Every call once, also after hours and if it ended in the menu.":
+    "Chaque appel une fois, même hors horaires ou s’il s’est terminé dans le menu.",
   "Every condition that you fill in must hold.":
     "Toutes les conditions renseignées doivent être remplies.",
   "Every year": "Chaque année",
@@ -305,6 +334,10 @@ export const catalogue: typeof es = {
   "Filler words": "Mots de remplissage",
   "First day": "Premier jour",
   "First days of Hijri months": "Premiers jours des mois hégiriens",
+  "First response": "Première réponse",
+  "First responses in time, as a share of those that were answered, abandoned or overdue.":
+    "Part des premières réponses dans les délais, parmi les conversations ayant reçu une réponse, abandonnées ou en retard.",
+  "First-contact resolution": "Résolution au premier contact",
   Folder: "Dossier IMAP",
   "For numbers that are written without a country code.":
     "Pour les numéros écrits sans indicatif de pays.",
@@ -315,6 +348,7 @@ export const catalogue: typeof es = {
   Formal: "Vouvoiement",
   "Format of replies": "Format des réponses",
   Formatted: "Mis en forme",
+  "Former recipient": "Ancien destinataire",
   "Free to take": "Disponible",
   'Further outcomes that mean "Do not call"': "Autres qualifications signifiant « Ne pas appeler »",
   "Further statuses": "Autres statuts",
@@ -331,8 +365,15 @@ export const catalogue: typeof es = {
   "Grant type": "Type d’autorisation",
   Greetings: "Salutations",
   "Greetings for agents": "Formules d’accueil des agents",
+  "Group by": "Grouper par",
   "Grouped if most words are the same": "Regroupées si la plupart des mots sont identiques",
   "Groups of tests": "Groupes de tests",
+  "Half of the conversations took no longer to resolve, without the time spent waiting for the customer.":
+    "La moitié des conversations ont été résolues dans ce délai, hors temps passé à attendre le client.",
+  "Half of the customers waited no longer for a person's first reply.":
+    "La moitié des clients ont reçu la première réponse d’un agent dans ce délai.",
+  "Half of the later replies took no longer.":
+    "La moitié des réponses suivantes ont été envoyées dans ce délai.",
   "Hand over": "Passer la main",
   "Handed over": "Passées à un agent",
   "Handle time (seconds)": "Durée de traitement (secondes)",
@@ -368,7 +409,12 @@ export const catalogue: typeof es = {
     "Dans l’UE, les clients doivent être informés que c’est automatique.",
   "In the last 7 days": "Ces 7 derniers jours",
   "In the lead's own time zone.": "Dans le fuseau horaire du prospect.",
+  "In time": "Dans les délais",
   "Inactive contacts": "Contacts inactifs",
+  Incoming: "Entrants",
+  "Incoming also counts calls that reached no queue, short abandons, and conversations without a reply. A voicemail is also among the calls.":
+    "« Entrants » compte aussi les appels qui n’ont atteint aucune file, les abandons rapides et les conversations sans réponse. Un message vocal figure aussi parmi les appels.",
+  "Incoming calls": "Appels entrants",
   "Incoming server (IMAP)": "Serveur entrant (IMAP)",
   Informal: "Tutoiement",
   Inputs: "Entrées",
@@ -384,6 +430,8 @@ export const catalogue: typeof es = {
   "It has failed, because there is no example response.":
     "Échec, car il n’y a pas d’exemple de réponse.",
   "It has not been changed yet": "Aucune modification pour l’instant",
+  "It keeps the page's channel, filters and grouping. All supervisors see it.":
+    "Il garde le canal, les filtres et le regroupement de la page. Tous les superviseurs le voient.",
   "It must name you, and a number to call back.":
     "Il doit indiquer votre nom et un numéro à rappeler.",
   "It needs a chat engine in desk.toml.": "Nécessite un moteur de chat dans desk.toml.",
@@ -420,6 +468,7 @@ export const catalogue: typeof es = {
   "Last choice of an offer": "Dernier choix d’une proposition",
   "Last closed day": "Dernier jour de fermeture",
   "Last day": "Dernier jour",
+  "Last result": "Dernier résultat",
   "Lead over the next article": "Avance sur l’article suivant",
   Leave: "Congés",
   Left: "Gauche",
@@ -448,6 +497,9 @@ export const catalogue: typeof es = {
   "Mask a code that follows": "Masquer un code qui suit",
   "Mask what follows": "Masquer ce qui suit",
   Match: "Correspondance",
+  "Median first response": "Première réponse (médiane)",
+  "Median next response": "Réponse suivante (médiane)",
+  "Median resolution": "Résolution (médiane)",
   Membership: "Adhésion",
   "Menu for voicemail and challenges": "Menu pour la messagerie vocale et les vérifications",
   Message: "Message",
@@ -465,6 +517,7 @@ export const catalogue: typeof es = {
   "Missing agents, at most": "Agents manquants, au maximum",
   "Mistaken for": "Confondu avec",
   Month: "Mois",
+  Monthly: "Chaque mois",
   "Most SMS segments that a user may send in a day":
     "Maximum de segments SMS par utilisateur et par jour",
   "Most abandoned calls (%)": "Maximum d’appels abandonnés (%)",
@@ -486,6 +539,7 @@ export const catalogue: typeof es = {
   "National do-not-call registry": "Registre national d’opposition",
   Needed: "Besoin",
   "Needed hours": "Heures nécessaires",
+  "Needed no reply": "Sans réponse nécessaire",
   "Needs attention": "À vérifier",
   Negations: "Négations",
   "Negative words": "Mots négatifs",
@@ -498,10 +552,14 @@ export const catalogue: typeof es = {
   "New queue": "Nouvelle file",
   "New skill": "Nouvelle compétence",
   "New step": "Nouvelle étape",
+  "Next response": "Réponse suivante",
+  "Next: {0}": "Prochain : {0}",
   No: "Non",
   "No agent for {0}": "Aucun agent pour {0}",
   "No agent has its skills.": "Aucun agent n’a ses compétences.",
   "No available agent can take them.": "Aucun agent disponible ne peut les prendre.",
+  "No call has ended in this period": "Aucun appel terminé sur cette période",
+  "No conversation has begun in this period": "Aucune conversation commencée sur cette période",
   "No customer sees this, and no connector is called.":
     "Aucun client ne voit ceci, et aucun connecteur n’est appelé.",
   "No draft has been published yet": "Aucun brouillon n’a encore été publié",
@@ -512,7 +570,12 @@ export const catalogue: typeof es = {
   "No, change the current one": "Non, modifier l’actuel",
   "Nobody can answer. Give an agent the skills, or ask for fewer.":
     "Personne ne peut répondre. Attribuez les compétences à un agent, ou exigez-en moins.",
+  "Nobody has rated a conversation in this period":
+    "Personne n’a noté de conversation sur cette période",
   "Nobody was rostered or has worked": "Personne n’a été planifié ni n’a travaillé",
+  "Not answered: {0}": "Sans réponse : {0}",
+  "Not sent": "Non envoyé",
+  "Not sent to {0}": "Non envoyé à {0}",
   "Not used": "Non utilisé",
   "Nothing has been changed yet": "Rien n’a encore été modifié",
   "Nothing uses these hours yet, so they have no effect.":
@@ -521,12 +584,15 @@ export const catalogue: typeof es = {
   "Numbers of emergency services": "Numéros des services d’urgence",
   "Numbers to ring": "Numéros à faire sonner",
   "OAuth login": "Connexion OAuth",
+  Occupancy: "Occupation",
+  "Of these, after a transfer": "Dont après transfert",
   "Of those right": "Dont correctes",
   "Off in all text channels": "Désactivé sur tous les canaux écrits",
   "Off-topic questions answered": "Questions hors sujet ayant reçu une réponse",
   Offer: "Proposition",
   "Offer the help centre in the widget": "Proposer le centre d’aide dans le widget",
   "Offer to stop further calls": "Proposer de ne plus être appelé",
+  Offered: "Présentés",
   "Offers {0}": "Propose {0}",
   "On calls (seconds)": "Par téléphone (secondes)",
   "On in {0} channels": "Activé sur {0} {0, plural, one {canal} many {canaux} other {canaux}}",
@@ -538,6 +604,7 @@ export const catalogue: typeof es = {
     "Seul un administrateur peut voir et publier ceci.",
   "Only during": "Seulement pendant",
   "Only flows may run it": "Seuls les scénarios peuvent l’exécuter",
+  "Only on request": "Sur demande seulement",
   "Only report": "Signaler seulement",
   "Only supervisors read what customers have written":
     "Seuls les superviseurs lisent ce que les clients ont écrit",
@@ -552,6 +619,7 @@ export const catalogue: typeof es = {
   "Order tracking": "Suivi de commande",
   "Otherwise a caller who chose German needs an agent with the skill lang.de.":
     "Sinon, un appelant qui a choisi l’allemand a besoin d’un agent ayant la compétence lang.de.",
+  "Outbound, answered": "Sortants décrochés",
   Outcomes: "Qualifications",
   "Outcomes of conversations": "Qualifications des conversations",
   "Outgoing server (SMTP)": "Serveur sortant (SMTP)",
@@ -581,6 +649,10 @@ export const catalogue: typeof es = {
   "Predictive: more calls than free agents": "Prédictif : plus d’appels que d’agents libres",
   "Prefer the last agent for (days)": "Privilégier le dernier agent pendant (jours)",
   "Preview: the agent decides to call": "Prévisualisation : l’agent décide d’appeler",
+  "Previous month": "Mois précédent",
+  "Previous period": "Période précédente",
+  "Previous period: {0}": "Période précédente : {0}",
+  "Previous week": "Semaine précédente",
   "Progressive: one call for each free agent": "Progressif : un appel par agent libre",
   "Prompt in {0}": "Guide vocal en {0}",
   Publications: "Publications",
@@ -594,8 +666,12 @@ export const catalogue: typeof es = {
   "Questions before a purchase": "Questions avant un achat",
   "Questions for the chat model": "Questions pour le modèle de chat",
   "Queue for the message": "File pour le message",
+  Ratings: "Avis reçus",
   "Read-back of a code": "Relecture d’un code",
   "Reasons for being away": "Motifs d’absence",
+  Recipients: "Destinataires",
+  "Recipients who may no longer read reports: {0}":
+    "Destinataires qui ne peuvent plus lire les rapports : {0}",
   "Record agents' outbound calls": "Enregistrer les appels sortants des agents",
   "Record the calls": "Enregistrer les appels",
   "Record your voice": "Enregistrer votre voix",
@@ -609,10 +685,14 @@ export const catalogue: typeof es = {
   "Removes an empty entry.": "Retire une entrée vide.",
   "Removes “{0}”.": "Retire « {0} ».",
   "Renew within (days)": "Renouveler sous (jours)",
+  "Reopened: {0}": "Rouvertes : {0}",
   Repair: "Réparation",
+  "Repeat contacts: {0}": "Contacts réitérés : {0}",
   Replies: "Réponses",
   "Reply target (minutes)": "Objectif de réponse (minutes)",
   "Reply window (hours)": "Fenêtre de réponse (heures)",
+  "Reports can be sent once an administrator has added an e-mail channel.":
+    "Les rapports pourront être envoyés dès qu’un administrateur aura ajouté un canal e-mail.",
   "Request to the supervisor": "Demande au superviseur",
   Requests: "Requêtes",
   "Requests for a person": "Demandes de parler à un agent",
@@ -622,6 +702,7 @@ export const catalogue: typeof es = {
   "Require an authenticator app": "Exiger une application d’authentification",
   "Required phrases": "Phrases obligatoires",
   "Required prefixes of the caller ID": "Préfixes obligatoires du numéro présenté",
+  "Resolution time": "Délai de résolution",
   "Resolve idle conversations": "Résoudre les conversations inactives",
   "Resolve within (hours)": "Résoudre sous (heures)",
   "Resolved as": "Résolue comme",
@@ -631,6 +712,7 @@ export const catalogue: typeof es = {
   "Restore this version": "Restaurer cette version",
   "Restoring this version makes these changes. Secrets stay as they are.":
     "Restaurer cette version applique ces modifications. Les secrets restent inchangés.",
+  Results: "Résultats",
   "Review the changes": "Vérifier les modifications",
   "Review the changes ({0})": "Vérifier les modifications ({0})",
   Right: "Droite",
@@ -657,25 +739,33 @@ export const catalogue: typeof es = {
   "Runs {0}": "Exécute {0}",
   "SMS through Kannel": "SMS via Kannel",
   "SMS through Twilio": "SMS via Twilio",
+  Satisfaction: "Satisfaction",
   "Save a test conversation, and the bot must repeat it.":
     "Enregistrez une conversation de test, et le bot devra la reproduire.",
   "Save as a draft": "Enregistrer comme brouillon",
   "Save as a test": "Enregistrer comme test",
   "Save my version": "Enregistrer ma version",
+  "Save report": "Enregistrer le rapport",
+  "Saved reports": "Rapports enregistrés",
   Say: "Dire",
   "Says a phrase": "Dit une phrase",
   "Says “{0}”": "Dit « {0} »",
   Scope: "Portée",
+  Score: "Score",
   "Search articles": "Rechercher des articles",
   "Search for": "Rechercher",
   "Secret for members' tokens (optional)": "Secret des jetons de membres (facultatif)",
   "Select a step to change it, or to add one after it.":
     "Sélectionnez une étape pour la modifier, ou pour en ajouter une à sa suite.",
   "Send an e-mail about unread notifications": "Envoyer un e-mail pour les notifications non lues",
+  "Send by e-mail": "Envoyer par e-mail",
+  "Send now": "Envoyer maintenant",
   "Send the request to": "Envoyer la requête à",
   "Send without logging in": "Envoyer sans authentification",
   "Sender's number": "Numéro de l’expéditeur",
   "Senders of web forms": "Expéditeurs de formulaires web",
+  "Sending to {0}": "Envoi à {0}",
+  "Sent to {0}": "Envoyé à {0}",
   "Server that verifies senders": "Serveur qui vérifie les expéditeurs",
   "Service account": "Compte de service",
   "Service level (%)": "Niveau de service (%)",
@@ -685,8 +775,11 @@ export const catalogue: typeof es = {
   "Set variables": "Définir des variables",
   "Set your opening hours": "Définissez vos horaires d’ouverture",
   "Sets it to “{0}”.": "Définit la valeur sur « {0} ».",
+  "Share of all calls": "Part de tous les appels",
   "Shifts on these days are removed, unless they have begun.":
     "Les vacations de ces jours sont retirées, sauf si elles ont commencé.",
+  "Short abandons": "Abandons rapides",
+  "Short abandons, not counted: {0}": "Abandons rapides, non comptés : {0}",
   "Show as TOML": "Afficher en TOML",
   "Show it in the navigation": "Afficher dans la navigation",
   "Show the answers": "Afficher les réponses",
@@ -700,6 +793,7 @@ export const catalogue: typeof es = {
   "Simulated. A test reaches no connector.": "Simulation. Un test n’atteint aucun connecteur.",
   "Since {0}": "Depuis {0}",
   Skipped: "Passé",
+  "Skipped after a restore": "Ignoré après une restauration",
   "Somebody else has changed this meanwhile.":
     "Quelqu’un d’autre a modifié cet élément entre-temps.",
   "Somebody else has changed this roster. Check it, and try again.":
@@ -710,6 +804,7 @@ export const catalogue: typeof es = {
     "Quelqu’un a publié une modification depuis ce brouillon. Réenregistrez-le, ou abandonnez-le.",
   "Something else has this name.": "Ce nom est déjà utilisé.",
   "Something has changed since this run.": "Quelque chose a changé depuis cette exécution.",
+  "Sort by": "Trier par",
   "Sound file": "Fichier son",
   "Source of an answer": "Source d’une réponse",
   Sources: "Sources",
@@ -720,6 +815,7 @@ export const catalogue: typeof es = {
   "Starting the tests…": "Lancement des tests…",
   "Starts {0}": "Démarre {0}",
   Steps: "Étapes",
+  "Still waiting": "Toujours en attente",
   Subscription: "Abonnement",
   "Survey or voice app": "Enquête ou application vocale",
   "Talking over the customer": "Interruptions du client par l’agent",
@@ -765,6 +861,10 @@ export const catalogue: typeof es = {
   "The last hour is below target, with at least (customers)":
     "La dernière heure est sous l’objectif, avec au moins (clients)",
   "The last run has failed: {0}": "La dernière exécution a échoué : {0}",
+  "The mean time for which an answered conversation was open with an agent.":
+    "Durée moyenne pendant laquelle une conversation ayant reçu une réponse est restée ouverte chez un agent.",
+  "The mean time of talk, hold and wrap-up of an answered call.":
+    "Durée moyenne de communication, de mise en attente et de post-appel d’un appel répondu.",
   "The preview appears when the hours are complete.":
     "L’aperçu apparaît quand les horaires sont complets.",
   "The prompt of {0} may still offer it: “{1}”":
@@ -774,6 +874,17 @@ export const catalogue: typeof es = {
     "Le niveau de service au fil de la journée, avec l’objectif en pointillés",
   "The share of customers to answer in time. An empty field stands for {0}, the goal in Workforce.":
     "La part des clients à qui répondre à temps. Un champ vide vaut {0}, l’objectif de la Planification.",
+  "The share of first contacts that an agent answered, and after which the customer did not call or write again within 7 days. A contact is a first one if there was none in the 7 days before. The figure is final 7 days after the period.":
+    "La part des premiers contacts traités après lesquels le client n’a ni rappelé ni réécrit dans les 7 jours. Un contact est le premier s’il n’y en a pas eu dans les 7 jours précédents. Le chiffre est définitif 7 jours après la période.",
+  "The share of ratings that are 4 or 5 out of 5.": "Part des avis de 4 ou 5 sur 5.",
+  "The share of the agents' available and busy time in which they were busy, on any channel.":
+    "Part du temps disponible et occupé des agents pendant laquelle ils étaient occupés, tous canaux confondus.",
+  "The share of the same conversations in which a web visitor left without a reply or an address.":
+    "Part de ces mêmes conversations où un visiteur du site est parti sans réponse et sans laisser d’adresse.",
+  "The share of the same waits in which the caller hung up.":
+    "La part de ces mêmes attentes pendant lesquelles l’appelant a raccroché.",
+  "The share of the waits in a queue that were answered within the target. Call-backs and short abandons, which are hang-ups within 5 seconds, do not count.":
+    "La part des attentes en file décrochées dans le délai cible. Les rappels et les abandons rapides, raccrochés en 5 secondes, ne comptent pas.",
   "The sound file cannot be loaded.": "Impossible de charger le fichier son.",
   "The subject has one of": "L’objet contient l’un de ces termes",
   "The subject or the message has one of": "L’objet ou le message contient l’un de ces termes",
@@ -830,16 +941,20 @@ export const catalogue: typeof es = {
   "Thresholds of the search by words": "Seuils de la recherche par mots",
   "Time limit (minutes)": "Durée limite (minutes)",
   "Time limit (seconds)": "Durée limite (secondes)",
+  "Times: median / 90th percentile": "Durées : médiane / 90e centile",
   "To open again earlier, remove this entry from the holidays.":
     "Pour rouvrir plus tôt, retirez cette entrée des jours fériés.",
   "Token URL": "URL du jeton",
   "Token of the bot": "Jeton du bot",
   "Too many are waiting": "Trop de clients attendent",
   "Too many wait in a queue (customers)": "Trop d’attente dans une file (clients)",
+  Total: "Total",
   Totals: "Totaux",
   "Transcribe what callers say while they wait":
     "Transcrire ce que disent les appelants pendant l’attente",
   Transcripts: "Transcriptions",
+  Transfers: "Transferts",
+  "Transfers: {0}": "Transferts : {0}",
   "Translate: {0}": "Traduire : {0}",
   "Trunks that are not screened": "Trunks non filtrés",
   "Try it on a test page": "Essayer sur une page de test",
@@ -878,12 +993,17 @@ export const catalogue: typeof es = {
   "Visitors who leave get no reply. Add a mailbox, and choose it under Visitors.":
     "Les visiteurs qui partent ne reçoivent pas de réponse. Ajoutez une boîte e-mail, puis choisissez-la dans Visiteurs.",
   Vocabulary: "Vocabulaire",
+  "Voicemail in opening hours": "Message vocal pendant les horaires",
   "Volume in each half hour": "Volume par demi-heure",
   "Wait for the last agent (seconds)": "Attendre le dernier agent (secondes)",
   "Waiting in {0}: {1}.": "En attente dans {0} : {1}.",
+  Waits: "Attentes",
+  "Waits in a queue": "Attentes en file",
+  "Warm transfer": "Transfert accompagné",
   "Web chat": "Chat web",
   Website: "Site web",
   Websites: "Sites web",
+  Weekly: "Chaque semaine",
   "Weekly hours": "Horaires hebdomadaires",
   "Welcome text": "Texte d’accueil",
   "Welcome to Voxmesh": "Bienvenue dans Voxmesh",
@@ -892,6 +1012,7 @@ export const catalogue: typeof es = {
     "Ce que renvoie chaque action d’un connecteur, en JSON. Une action sans exemple échoue.",
   "What each outcome does": "Effet de chaque qualification",
   "What is masked is lost.": "Ce qui est masqué est perdu.",
+  "What these figures mean": "Que signifient ces chiffres",
   When: "Quand",
   "When an answer did not help": "Quand une réponse n’a pas aidé",
   "When closed": "Si fermé",
@@ -947,6 +1068,7 @@ export const catalogue: typeof es = {
   "Written by the model": "Rédigé par le modèle",
   "Wrong or missed": "Erronées ou manquées",
   Yes: "Oui",
+  Yesterday: "Hier",
   "You are always open": "Vous êtes toujours ouvert",
   "You begin with one. Add another for each team, such as sales or billing.":
     "Vous en avez une au départ. Ajoutez-en une par équipe, comme les ventes ou la facturation.",
@@ -974,7 +1096,9 @@ export const catalogue: typeof es = {
   "Zoom in": "Zoom avant",
   "Zoom out": "Zoom arrière",
   "{0} (does not exist)": "{0} (n’existe pas)",
+  "{0} answered": "Répondus : {0}",
   "{0} did not say": "{0} sans avis",
+  "{0} got a reply": "{0} avec réponse",
   "{0} has talked for {1}.": "{0} parle depuis {1}.",
   "{0} in {1} since {2}.": "{0} dans {1} depuis {2}.",
   "{0} in {1}: the longest wait is {2}.": "{0} dans {1} : l’attente la plus longue est de {2}.",
@@ -985,6 +1109,7 @@ export const catalogue: typeof es = {
   "{0} of {1} on the roster are logged in": "Connectés : {0} sur {1} au planning",
   "{0} of {1} passed at {2}": "Réussis : {0} sur {1} ({2})",
   "{0} the week before": "{0} la semaine précédente",
+  "{0} to answer": "{0} pour décrocher",
   "{0}, from": "{0}, de",
   "{0}, now leads to {1}": "{0}, mène actuellement à {1}",
   "{0}, until": "{0}, jusqu’à",

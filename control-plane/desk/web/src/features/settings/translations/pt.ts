@@ -8,12 +8,15 @@ export const catalogue: typeof es = {
   "0 keeps the data. A legal hold keeps it too.":
     "0 mantém os dados. Uma retenção legal também os mantém.",
   "0 turns it off.": "0 desativa.",
+  "90% within {0}": "90% em até {0}",
   "A built-in outcome that you remove gets its usual action.":
     "Uma tabulação integrada que você remover recebe sua ação habitual.",
   "A call begins in the first.": "A chamada começa no primeiro.",
   "A call has lasted (minutes)": "Uma chamada já dura (minutos)",
   "A call is running long": "Uma chamada está demorando",
   "A caller has waited (seconds)": "Quem liga já esperou (segundos)",
+  "A caller who is transferred to a queue waits again, but not after a warm transfer. The service level and the abandon rate count waits.":
+    "Quem é transferido para uma fila espera de novo, exceto na transferência assistida. O nível de serviço e a taxa de abandono contam esperas.",
   "A case is opened": "Um caso é aberto",
   "A case is overdue": "Um caso está em atraso",
   "A case is resolved": "Um caso é resolvido",
@@ -51,6 +54,7 @@ export const catalogue: typeof es = {
   "A team is the agents whose skills fit a queue. A confined agent reads only their queues and their own work.":
     "Uma equipe reúne os agentes com habilidades compatíveis com uma fila. Um agente restrito vê apenas as próprias filas e o próprio trabalho.",
   "A wait is too long": "Uma espera está longa demais",
+  "Abandon rate": "Taxa de abandono",
   "Abandoned after (seconds)": "Abandonada após (segundos)",
   "Access token": "Token de acesso",
   "Account SID": "SID da conta",
@@ -91,6 +95,10 @@ export const catalogue: typeof es = {
   "Agentless: plays a message": "Sem agente: reproduz uma mensagem",
   "Agents at the peak": "Agentes no pico",
   "Agents take it from Unassigned": "Os agentes a pegam em Não atribuídas",
+  "All conversations": "Todas as conversas",
+  "All e-mail": "Todos os e-mails",
+  "All hours": "Todas as horas",
+  "All labels": "Todas as etiquetas",
   "All ring at once.": "Todos tocam ao mesmo tempo.",
   "Also agents who do not speak the customer's language":
     "Também agentes que não falam o idioma do cliente",
@@ -106,9 +114,11 @@ export const catalogue: typeof es = {
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "Responda a e-mails na mesma caixa de entrada. Você precisa dos dados de IMAP e SMTP.",
   "Answer target (seconds)": "Meta de atendimento (segundos)",
+  "Answer time": "Tempo para atender",
   "Answer to a goodbye": "Resposta a uma despedida",
   "Answer to a greeting": "Resposta a uma saudação",
   "Answer to thanks": "Resposta a um agradecimento",
+  "Answered after a transfer": "Atendidas após transferência",
   "Answered although their article was hidden": "Respondidas mesmo com o artigo oculto",
   "Answered directly": "Respondidas diretamente",
   Answers: "Respostas",
@@ -165,6 +175,7 @@ export const catalogue: typeof es = {
   "Branch {0}": "Ramificação {0}",
   Branches: "Ramificações",
   "Business account ID": "ID da conta empresarial",
+  "Business hours": "Horário comercial",
   "Button for no": "Botão de não",
   "Button for yes": "Botão de sim",
   Buttons: "Botões",
@@ -181,6 +192,8 @@ export const catalogue: typeof es = {
   "Calling hours": "Horário de ligações",
   "Calls and messages wait in a queue until an agent is free.":
     "Chamadas e mensagens aguardam em uma fila até um agente ficar livre.",
+  "Calls of agents, call-backs and campaigns that the customer answered.":
+    "Chamadas de agentes, retornos e campanhas que o cliente atendeu.",
   "Calls ring while an agent has a chat": "As chamadas tocam enquanto um agente tem um chat",
   "Calls ring while an agent has an open e-mail":
     "As chamadas tocam enquanto um agente tem um e-mail aberto",
@@ -204,6 +217,8 @@ export const catalogue: typeof es = {
     "Chats incluem SMS e mensageiros. Uma mensagem de voz nunca impede que as chamadas toquem.",
   Checking: "Verificando",
   Choices: "Opções",
+  "Choose a channel and filters under Reports, and click Save report.":
+    "Escolha um canal e filtros em Relatórios e clique em Salvar relatório.",
   "Choose a day to change its shift or leave.":
     "Escolha um dia para alterar o turno ou a ausência.",
   "Choose a menu": "Escolha um menu",
@@ -221,6 +236,7 @@ export const catalogue: typeof es = {
   Colour: "Cor",
   "Coming days": "Próximos dias",
   "Command line": "Linha de comando",
+  Comment: "Comentário",
   "Compare the answers": "Comparar respostas",
   "Complaints about an answer": "Reclamações sobre uma resposta",
   Condition: "Condição",
@@ -232,23 +248,32 @@ export const catalogue: typeof es = {
   "Connect a mailbox": "Conecte uma caixa de e-mail",
   Connection: "Conexão",
   "Conversations at once": "Conversas simultâneas",
+  "Conversations that began to wait for a person, each counted once.":
+    "Conversas que passaram a aguardar uma pessoa, cada uma contada uma vez.",
+  "Conversations that were last resolved in this period.":
+    "Conversas resolvidas pela última vez neste período.",
   "Copy Monday to all weekdays": "Copiar segunda-feira para todos os dias úteis",
   "Corrects the calendar after the moon sighting, such as 1448-09 and 2027-02-09.":
     "Corrige o calendário após o avistamento da lua, como 1448-09 e 2027-02-09.",
   "Count as an answering machine": "Contar como secretária eletrônica",
+  "Counted hours": "Horas consideradas",
   Covered: "Cobertura",
   "Customers wait while no agent fits (seconds)":
     "Clientes aguardam sem agente compatível (segundos)",
+  Daily: "Diariamente",
   "Damaged goods": "Produto danificado",
   "Data and actions": "Dados e ações",
   "Data region": "Região dos dados",
   Date: "Data",
   Days: "Dias",
   Declined: "Recusado",
+  "Declined or withdrawn": "Recusado ou revogado",
   Default: "Padrão",
   "Delete after (days)": "Excluir após (dias)",
   "Delete history": "Excluir histórico",
   "Delete step": "Excluir etapa",
+  "Delete the report {0} for all supervisors?":
+    "Excluir o relatório {0} para todos os supervisores?",
   "Delete the step {0}?": "Excluir a etapa {0}?",
   Deleted: "Excluído",
   Differences: "Diferenças",
@@ -259,6 +284,8 @@ export const catalogue: typeof es = {
   "E-mail address": "Endereço de e-mail",
   "E-mail is assigned during a call": "E-mails são atribuídos durante uma chamada",
   "E-mail to users": "E-mails aos usuários",
+  "Each call is in one row. A transferred call counts where it was first answered.":
+    "Cada chamada está em uma linha. Uma transferida conta onde foi atendida primeiro.",
   "Each gets a link to log in, a role and skills.":
     "Cada um recebe um link de acesso, uma função e habilidades.",
   "Each row has a question, and the article that should answer it. Leave that empty if the question is off-topic. The file replaces the earlier one.":
@@ -290,6 +317,8 @@ export const catalogue: typeof es = {
   "Every agent": "Todos os agentes",
   "Every agent is in this team, because the queue can do without skills.":
     "Todos os agentes estão nesta equipe, pois a fila dispensa habilidades.",
+  "Every call once, also after hours and if it ended in the menu.":
+    "Cada chamada uma vez, inclusive fora do horário e se terminou no menu.",
   "Every condition that you fill in must hold.":
     "Todas as condições preenchidas devem ser atendidas.",
   "Every year": "Todo ano",
@@ -305,6 +334,10 @@ export const catalogue: typeof es = {
   "Filler words": "Vícios de linguagem",
   "First day": "Primeiro dia",
   "First days of Hijri months": "Primeiros dias dos meses islâmicos",
+  "First response": "Primeira resposta",
+  "First responses in time, as a share of those that were answered, abandoned or overdue.":
+    "Primeiras respostas no prazo, em proporção às conversas respondidas, abandonadas ou em atraso.",
+  "First-contact resolution": "Resolução no primeiro contato",
   Folder: "Pasta",
   "For numbers that are written without a country code.":
     "Para números escritos sem código de país.",
@@ -315,6 +348,7 @@ export const catalogue: typeof es = {
   Formal: "Formal",
   "Format of replies": "Formato das respostas",
   Formatted: "Formatado",
+  "Former recipient": "Antigo destinatário",
   "Free to take": "Disponível",
   'Further outcomes that mean "Do not call"': "Outras tabulações que significam “Não ligar”",
   "Further statuses": "Outros status",
@@ -331,8 +365,15 @@ export const catalogue: typeof es = {
   "Grant type": "Tipo de concessão",
   Greetings: "Saudações",
   "Greetings for agents": "Saudações para agentes",
+  "Group by": "Agrupar por",
   "Grouped if most words are the same": "Agrupadas se a maioria das palavras for igual",
   "Groups of tests": "Grupos de testes",
+  "Half of the conversations took no longer to resolve, without the time spent waiting for the customer.":
+    "Metade das conversas foi resolvida em até este tempo, sem contar a espera pelo cliente.",
+  "Half of the customers waited no longer for a person's first reply.":
+    "Metade dos clientes esperou no máximo este tempo pela primeira resposta de uma pessoa.",
+  "Half of the later replies took no longer.":
+    "Metade das respostas seguintes levou no máximo este tempo.",
   "Hand over": "Transbordar",
   "Handed over": "Transbordadas",
   "Handle time (seconds)": "Tempo de atendimento (segundos)",
@@ -368,7 +409,12 @@ export const catalogue: typeof es = {
     "Na UE, os clientes devem ser informados de que o atendimento é automático.",
   "In the last 7 days": "Nos últimos 7 dias",
   "In the lead's own time zone.": "No fuso horário do lead.",
+  "In time": "No prazo",
   "Inactive contacts": "Contatos inativos",
+  Incoming: "Recebidas",
+  "Incoming also counts calls that reached no queue, short abandons, and conversations without a reply. A voicemail is also among the calls.":
+    "“Recebidas” inclui as chamadas que não chegaram a uma fila, os abandonos curtos e as conversas sem resposta. Um recado de voz também consta entre as chamadas.",
+  "Incoming calls": "Chamadas recebidas",
   "Incoming server (IMAP)": "Servidor de entrada (IMAP)",
   Informal: "Informal",
   Inputs: "Entradas",
@@ -384,6 +430,8 @@ export const catalogue: typeof es = {
   "It has failed, because there is no example response.":
     "Falhou porque não há resposta de exemplo.",
   "It has not been changed yet": "Ainda não houve alterações",
+  "It keeps the page's channel, filters and grouping. All supervisors see it.":
+    "Ele mantém o canal, os filtros e o agrupamento da página. Todos os supervisores o veem.",
   "It must name you, and a number to call back.":
     "Deve informar seu nome e um número para retorno.",
   "It needs a chat engine in desk.toml.": "Requer um mecanismo de chat em desk.toml.",
@@ -420,6 +468,7 @@ export const catalogue: typeof es = {
   "Last choice of an offer": "Última opção de uma oferta",
   "Last closed day": "Último dia fechado",
   "Last day": "Último dia",
+  "Last result": "Último resultado",
   "Lead over the next article": "Vantagem sobre o próximo artigo",
   Leave: "Ausências",
   Left: "Esquerda",
@@ -448,6 +497,9 @@ export const catalogue: typeof es = {
   "Mask a code that follows": "Mascarar o código a seguir",
   "Mask what follows": "Mascarar o que vem a seguir",
   Match: "Correspondência",
+  "Median first response": "Primeira resposta (mediana)",
+  "Median next response": "Próxima resposta (mediana)",
+  "Median resolution": "Resolução (mediana)",
   Membership: "Associação",
   "Menu for voicemail and challenges": "Menu para caixa postal e desafios",
   Message: "Mensagem",
@@ -465,6 +517,7 @@ export const catalogue: typeof es = {
   "Missing agents, at most": "Déficit máximo de agentes",
   "Mistaken for": "Confundido com",
   Month: "Mês",
+  Monthly: "Mensalmente",
   "Most SMS segments that a user may send in a day":
     "Máximo de segmentos de SMS por usuário por dia",
   "Most abandoned calls (%)": "Máximo de chamadas abandonadas (%)",
@@ -486,6 +539,7 @@ export const catalogue: typeof es = {
   "National do-not-call registry": "Cadastro nacional Não Perturbe",
   Needed: "Necessário",
   "Needed hours": "Horas necessárias",
+  "Needed no reply": "Não exigiu resposta",
   "Needs attention": "Requer atenção",
   Negations: "Negações",
   "Negative words": "Palavras negativas",
@@ -498,10 +552,14 @@ export const catalogue: typeof es = {
   "New queue": "Nova fila",
   "New skill": "Nova habilidade",
   "New step": "Nova etapa",
+  "Next response": "Próxima resposta",
+  "Next: {0}": "Próximo: {0}",
   No: "Não",
   "No agent for {0}": "Nenhum agente para {0}",
   "No agent has its skills.": "Nenhum agente tem as habilidades exigidas.",
   "No available agent can take them.": "Nenhum agente disponível pode atendê-los.",
+  "No call has ended in this period": "Nenhuma chamada terminou neste período",
+  "No conversation has begun in this period": "Nenhuma conversa começou neste período",
   "No customer sees this, and no connector is called.":
     "Nenhum cliente vê isto, e nenhum conector é acionado.",
   "No draft has been published yet": "Nenhum rascunho foi publicado ainda",
@@ -512,7 +570,11 @@ export const catalogue: typeof es = {
   "No, change the current one": "Não, alterar o atual",
   "Nobody can answer. Give an agent the skills, or ask for fewer.":
     "Ninguém pode atender. Atribua as habilidades a um agente ou exija menos.",
+  "Nobody has rated a conversation in this period": "Ninguém avaliou uma conversa neste período",
   "Nobody was rostered or has worked": "Ninguém foi escalado nem trabalhou",
+  "Not answered: {0}": "Não atendidas: {0}",
+  "Not sent": "Não enviado",
+  "Not sent to {0}": "Não enviado para {0}",
   "Not used": "Não usado",
   "Nothing has been changed yet": "Nada foi alterado ainda",
   "Nothing uses these hours yet, so they have no effect.":
@@ -521,12 +583,15 @@ export const catalogue: typeof es = {
   "Numbers of emergency services": "Números de serviços de emergência",
   "Numbers to ring": "Números a chamar",
   "OAuth login": "Login com OAuth",
+  Occupancy: "Ocupação",
+  "Of these, after a transfer": "Destas, após transferência",
   "Of those right": "Destas, corretas",
   "Off in all text channels": "Desligado em todos os canais de texto",
   "Off-topic questions answered": "Perguntas fora do tema respondidas",
   Offer: "Oferta",
   "Offer the help centre in the widget": "Oferecer a central de ajuda no widget",
   "Offer to stop further calls": "Oferecer a opção de não receber mais chamadas",
+  Offered: "Recebidas",
   "Offers {0}": "Oferece {0}",
   "On calls (seconds)": "Em chamadas (segundos)",
   "On in {0} channels": "Ligado em {0} {0, plural, one {canal} many {canais} other {canais}}",
@@ -538,6 +603,7 @@ export const catalogue: typeof es = {
     "Só um administrador pode ver e publicar isto.",
   "Only during": "Somente durante",
   "Only flows may run it": "Somente fluxos podem executá-la",
+  "Only on request": "Só quando solicitado",
   "Only report": "Somente relatar",
   "Only supervisors read what customers have written":
     "Somente supervisores leem o que os clientes escreveram",
@@ -552,6 +618,7 @@ export const catalogue: typeof es = {
   "Order tracking": "Rastreamento de pedidos",
   "Otherwise a caller who chose German needs an agent with the skill lang.de.":
     "Caso contrário, quem escolheu alemão precisa de um agente com a habilidade lang.de.",
+  "Outbound, answered": "De saída, atendidas",
   Outcomes: "Tabulações",
   "Outcomes of conversations": "Tabulações de conversas",
   "Outgoing server (SMTP)": "Servidor de saída (SMTP)",
@@ -581,6 +648,10 @@ export const catalogue: typeof es = {
   "Predictive: more calls than free agents": "Preditiva: mais chamadas que agentes livres",
   "Prefer the last agent for (days)": "Preferir o último agente por (dias)",
   "Preview: the agent decides to call": "Preview: o agente decide ligar",
+  "Previous month": "Mês anterior",
+  "Previous period": "Período anterior",
+  "Previous period: {0}": "Período anterior: {0}",
+  "Previous week": "Semana anterior",
   "Progressive: one call for each free agent": "Progressiva: uma chamada por agente livre",
   "Prompt in {0}": "Locução em {0}",
   Publications: "Publicações",
@@ -594,8 +665,12 @@ export const catalogue: typeof es = {
   "Questions before a purchase": "Dúvidas antes da compra",
   "Questions for the chat model": "Perguntas para o modelo de chat",
   "Queue for the message": "Fila para a mensagem",
+  Ratings: "Avaliações",
   "Read-back of a code": "Repetição de um código",
   "Reasons for being away": "Motivos de pausa",
+  Recipients: "Destinatários",
+  "Recipients who may no longer read reports: {0}":
+    "Destinatários que não podem mais ler relatórios: {0}",
   "Record agents' outbound calls": "Gravar chamadas de saída dos agentes",
   "Record the calls": "Gravar as chamadas",
   "Record your voice": "Gravar sua voz",
@@ -609,10 +684,14 @@ export const catalogue: typeof es = {
   "Removes an empty entry.": "Remove uma entrada vazia.",
   "Removes “{0}”.": "Remove “{0}”.",
   "Renew within (days)": "Renovar em até (dias)",
+  "Reopened: {0}": "Reabertas: {0}",
   Repair: "Conserto",
+  "Repeat contacts: {0}": "Contatos reincidentes: {0}",
   Replies: "Respostas",
   "Reply target (minutes)": "Meta de resposta (minutos)",
   "Reply window (hours)": "Janela de resposta (horas)",
+  "Reports can be sent once an administrator has added an e-mail channel.":
+    "Os relatórios poderão ser enviados quando um administrador adicionar um canal de e-mail.",
   "Request to the supervisor": "Solicitação ao supervisor",
   Requests: "Solicitações",
   "Requests for a person": "Pedidos de atendimento humano",
@@ -622,6 +701,7 @@ export const catalogue: typeof es = {
   "Require an authenticator app": "Exigir app autenticador",
   "Required phrases": "Frases obrigatórias",
   "Required prefixes of the caller ID": "Prefixos obrigatórios do número de origem",
+  "Resolution time": "Tempo de resolução",
   "Resolve idle conversations": "Resolver conversas inativas",
   "Resolve within (hours)": "Resolver em até (horas)",
   "Resolved as": "Resolvida como",
@@ -631,6 +711,7 @@ export const catalogue: typeof es = {
   "Restore this version": "Restaurar esta versão",
   "Restoring this version makes these changes. Secrets stay as they are.":
     "Restaurar esta versão faz estas alterações. Os segredos ficam como estão.",
+  Results: "Resultados",
   "Review the changes": "Revisar alterações",
   "Review the changes ({0})": "Revisar alterações ({0})",
   Right: "Direita",
@@ -657,25 +738,33 @@ export const catalogue: typeof es = {
   "Runs {0}": "Executa {0}",
   "SMS through Kannel": "SMS via Kannel",
   "SMS through Twilio": "SMS via Twilio",
+  Satisfaction: "Satisfação",
   "Save a test conversation, and the bot must repeat it.":
     "Salve uma conversa de teste, e o bot terá de repeti-la.",
   "Save as a draft": "Salvar como rascunho",
   "Save as a test": "Salvar como teste",
   "Save my version": "Salvar minha versão",
+  "Save report": "Salvar relatório",
+  "Saved reports": "Relatórios salvos",
   Say: "Dizer",
   "Says a phrase": "Diz uma frase",
   "Says “{0}”": "Diz “{0}”",
   Scope: "Escopo",
+  Score: "Pontuação",
   "Search articles": "Buscar artigos",
   "Search for": "Buscar por",
   "Secret for members' tokens (optional)": "Segredo dos tokens de membros (opcional)",
   "Select a step to change it, or to add one after it.":
     "Selecione uma etapa para alterá-la ou adicionar outra depois dela.",
   "Send an e-mail about unread notifications": "Enviar um e-mail sobre notificações não lidas",
+  "Send by e-mail": "Enviar por e-mail",
+  "Send now": "Enviar agora",
   "Send the request to": "Enviar a solicitação para",
   "Send without logging in": "Enviar sem autenticação",
   "Sender's number": "Número do remetente",
   "Senders of web forms": "Remetentes de formulários web",
+  "Sending to {0}": "Enviando para {0}",
+  "Sent to {0}": "Enviado para {0}",
   "Server that verifies senders": "Servidor que verifica os remetentes",
   "Service account": "Conta de serviço",
   "Service level (%)": "Nível de serviço (%)",
@@ -685,8 +774,11 @@ export const catalogue: typeof es = {
   "Set variables": "Definir variáveis",
   "Set your opening hours": "Defina seu horário de atendimento",
   "Sets it to “{0}”.": "Define como “{0}”.",
+  "Share of all calls": "Parcela de todas as chamadas",
   "Shifts on these days are removed, unless they have begun.":
     "Os turnos destes dias são removidos, a menos que já tenham começado.",
+  "Short abandons": "Abandonos curtos",
+  "Short abandons, not counted: {0}": "Abandonos curtos, não contados: {0}",
   "Show as TOML": "Mostrar como TOML",
   "Show it in the navigation": "Mostrar na navegação",
   "Show the answers": "Mostrar respostas",
@@ -700,6 +792,7 @@ export const catalogue: typeof es = {
   "Simulated. A test reaches no connector.": "Simulado. Um teste não aciona nenhum conector.",
   "Since {0}": "Desde {0}",
   Skipped: "Ignorado",
+  "Skipped after a restore": "Ignorado após uma restauração",
   "Somebody else has changed this meanwhile.": "Outra pessoa alterou isto nesse meio-tempo.",
   "Somebody else has changed this roster. Check it, and try again.":
     "Outra pessoa alterou esta escala. Confira e tente novamente.",
@@ -708,6 +801,7 @@ export const catalogue: typeof es = {
     "Alguém publicou uma alteração depois deste rascunho. Salve-o novamente ou descarte-o.",
   "Something else has this name.": "Outro item já tem este nome.",
   "Something has changed since this run.": "Algo mudou desde esta execução.",
+  "Sort by": "Ordenar por",
   "Sound file": "Arquivo de som",
   "Source of an answer": "Fonte de uma resposta",
   Sources: "Fontes",
@@ -718,6 +812,7 @@ export const catalogue: typeof es = {
   "Starting the tests…": "Iniciando os testes…",
   "Starts {0}": "Inicia {0}",
   Steps: "Etapas",
+  "Still waiting": "Ainda aguardando",
   Subscription: "Assinatura de plano",
   "Survey or voice app": "Pesquisa ou app de voz",
   "Talking over the customer": "Falar por cima do cliente",
@@ -760,6 +855,10 @@ export const catalogue: typeof es = {
   "The last hour is below target, with at least (customers)":
     "A última hora está abaixo da meta, com pelo menos (clientes)",
   "The last run has failed: {0}": "A última execução falhou: {0}",
+  "The mean time for which an answered conversation was open with an agent.":
+    "O tempo médio em que uma conversa respondida ficou aberta com um agente.",
+  "The mean time of talk, hold and wrap-up of an answered call.":
+    "O tempo médio de conversação, espera e pós-atendimento de uma chamada atendida.",
   "The preview appears when the hours are complete.":
     "A prévia aparece quando o horário estiver completo.",
   "The prompt of {0} may still offer it: “{1}”": "A locução de {0} talvez ainda a ofereça: “{1}”",
@@ -768,6 +867,17 @@ export const catalogue: typeof es = {
     "O nível de serviço ao longo do dia, com a meta como linha tracejada",
   "The share of customers to answer in time. An empty field stands for {0}, the goal in Workforce.":
     "A parcela de clientes a atender no prazo. Um campo vazio equivale a {0}, a meta do Planejamento.",
+  "The share of first contacts that an agent answered, and after which the customer did not call or write again within 7 days. A contact is a first one if there was none in the 7 days before. The figure is final 7 days after the period.":
+    "A parcela dos primeiros contatos atendidos após os quais o cliente não voltou a ligar nem a escrever em 7 dias. Um contato é o primeiro se não houve outro nos 7 dias anteriores. O valor é definitivo 7 dias após o período.",
+  "The share of ratings that are 4 or 5 out of 5.": "A proporção de avaliações com 4 ou 5 de 5.",
+  "The share of the agents' available and busy time in which they were busy, on any channel.":
+    "A proporção do tempo disponível e ocupado dos agentes em que estiveram ocupados, em qualquer canal.",
+  "The share of the same conversations in which a web visitor left without a reply or an address.":
+    "A proporção das mesmas conversas em que um visitante do site saiu sem resposta e sem deixar endereço.",
+  "The share of the same waits in which the caller hung up.":
+    "A parcela das mesmas esperas em que o chamador desligou.",
+  "The share of the waits in a queue that were answered within the target. Call-backs and short abandons, which are hang-ups within 5 seconds, do not count.":
+    "A parcela das esperas em fila atendidas dentro da meta. Não contam os retornos nem os abandonos curtos, desligados em até 5 segundos.",
   "The sound file cannot be loaded.": "Não é possível carregar o arquivo de som.",
   "The subject has one of": "O assunto contém um destes",
   "The subject or the message has one of": "O assunto ou a mensagem contém um destes",
@@ -823,16 +933,20 @@ export const catalogue: typeof es = {
   "Thresholds of the search by words": "Limiares da busca por palavras",
   "Time limit (minutes)": "Tempo limite (minutos)",
   "Time limit (seconds)": "Tempo limite (segundos)",
+  "Times: median / 90th percentile": "Tempos: mediana / percentil 90",
   "To open again earlier, remove this entry from the holidays.":
     "Para reabrir antes, remova este item dos feriados.",
   "Token URL": "URL do token",
   "Token of the bot": "Token do bot",
   "Too many are waiting": "Há muitos aguardando",
   "Too many wait in a queue (customers)": "Muitos aguardam em uma fila (clientes)",
+  Total: "Total",
   Totals: "Totais",
   "Transcribe what callers say while they wait":
     "Transcrever o que os chamadores dizem enquanto aguardam",
   Transcripts: "Transcrições",
+  Transfers: "Transferências",
+  "Transfers: {0}": "Transferências: {0}",
   "Translate: {0}": "Traduzir: {0}",
   "Trunks that are not screened": "Troncos sem triagem",
   "Try it on a test page": "Experimentar em uma página de teste",
@@ -870,12 +984,17 @@ export const catalogue: typeof es = {
   "Visitors who leave get no reply. Add a mailbox, and choose it under Visitors.":
     "Visitantes que saem ficam sem resposta. Adicione uma caixa de e-mail e escolha-a em Visitantes.",
   Vocabulary: "Vocabulário",
+  "Voicemail in opening hours": "Caixa postal no horário de atendimento",
   "Volume in each half hour": "Volume a cada meia hora",
   "Wait for the last agent (seconds)": "Aguardar o último agente (segundos)",
   "Waiting in {0}: {1}.": "Aguardando em {0}: {1}.",
+  Waits: "Esperas",
+  "Waits in a queue": "Esperas em fila",
+  "Warm transfer": "Transferência assistida",
   "Web chat": "Chat na web",
   Website: "Site",
   Websites: "Sites",
+  Weekly: "Semanalmente",
   "Weekly hours": "Horário semanal",
   "Welcome text": "Texto de boas-vindas",
   "Welcome to Voxmesh": "Boas-vindas ao Voxmesh",
@@ -884,6 +1003,7 @@ export const catalogue: typeof es = {
     "O que cada ação de um conector retorna, em JSON. Uma ação sem isso falha.",
   "What each outcome does": "O que cada tabulação faz",
   "What is masked is lost.": "O que é mascarado se perde.",
+  "What these figures mean": "O que estes números significam",
   When: "Quando",
   "When an answer did not help": "Quando uma resposta não ajudou",
   "When closed": "Quando fechado",
@@ -939,6 +1059,7 @@ export const catalogue: typeof es = {
   "Written by the model": "Escrito pelo modelo",
   "Wrong or missed": "Erradas ou não respondidas",
   Yes: "Sim",
+  Yesterday: "Ontem",
   "You are always open": "Seu atendimento está sempre aberto",
   "You begin with one. Add another for each team, such as sales or billing.":
     "Você começa com uma. Adicione outra para cada equipe, como vendas ou financeiro.",
@@ -966,7 +1087,9 @@ export const catalogue: typeof es = {
   "Zoom in": "Ampliar",
   "Zoom out": "Reduzir",
   "{0} (does not exist)": "{0} (não existe)",
+  "{0} answered": "Atendidas: {0}",
   "{0} did not say": "{0} sem confirmação",
+  "{0} got a reply": "{0} com resposta",
   "{0} has talked for {1}.": "{0} está falando há {1}.",
   "{0} in {1} since {2}.": "{0} em {1} desde {2}.",
   "{0} in {1}: the longest wait is {2}.": "{0} em {1}: a espera mais longa é de {2}.",
@@ -977,6 +1100,7 @@ export const catalogue: typeof es = {
   "{0} of {1} on the roster are logged in": "Conectados: {0} de {1} na escala",
   "{0} of {1} passed at {2}": "Aprovados: {0} de {1} ({2})",
   "{0} the week before": "{0} na semana anterior",
+  "{0} to answer": "{0} para atender",
   "{0}, from": "{0}, de",
   "{0}, now leads to {1}": "{0}, agora leva a {1}",
   "{0}, until": "{0}, até",

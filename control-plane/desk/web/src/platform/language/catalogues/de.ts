@@ -4,11 +4,8 @@ import type { Catalogue } from "../messages";
 export const catalogue: Catalogue = {
   "30 days": "30 Tage",
   "7 days": "7 Tage",
-  "90% within {0}": "90 % innerhalb von {0}",
   "A call was connected late. For five minutes, each call has a free agent.":
     "Ein Anruf wurde verspätet verbunden. Fünf Minuten lang steht für jeden Anruf ein freier Agent bereit.",
-  "A caller who is transferred to a queue waits again, but not after a warm transfer. The service level and the abandon rate count waits.":
-    "Wer in eine Warteschlange weitergeleitet wird, wartet erneut, nicht aber bei einer Übergabe nach Rückfrage. Servicelevel und Abbruchquote zählen Wartevorgänge.",
   "A campaign calls a list of leads, within their hours and for your agents.":
     "Eine Kampagne ruft für Ihre Agenten eine Liste von Leads zu deren Anrufzeiten an.",
   "A cap or a trunk's limit is reached.":
@@ -43,7 +40,6 @@ export const catalogue: Catalogue = {
     "Ein Transfer kann die Durchwahl {0} nicht wählen. Nutzen Sie stattdessen die Rückfrage.",
   "API token": "API-Token",
   "API tokens": "API-Tokens",
-  "Abandon rate": "Abbruchquote",
   Abandoned: "Abgebrochen",
   About: "Anliegen",
   "About a product": "Zu einem Produkt",
@@ -79,10 +75,6 @@ export const catalogue: Catalogue = {
   All: "Alle",
   "All agents": "Alle Agenten",
   "All channels": "Alle Kanäle",
-  "All conversations": "Alle Konversationen",
-  "All e-mail": "Alle E-Mails",
-  "All hours": "Alle Stunden",
-  "All labels": "Alle Labels",
   "All open": "Alle offenen",
   "All queues": "Alle Warteschlangen",
   "All three": "Alle drei",
@@ -105,9 +97,7 @@ export const catalogue: Catalogue = {
   "Another language…": "Andere Sprache…",
   "Another participant": "Weiterer Teilnehmer",
   Answer: "Annehmen",
-  "Answer time": "Annahmezeit",
   Answered: "Beantwortet",
-  "Answered after a transfer": "Nach Weiterleitung angenommen",
   "Answering machine": "Anrufbeantworter",
   "Answering waiting callers and calling numbers need the agent role.":
     "Um wartende Anrufer anzunehmen und Nummern anzurufen, ist die Rolle Agent nötig.",
@@ -161,7 +151,6 @@ export const catalogue: Catalogue = {
     "Beide Tabs nutzen dasselbe Mikrofon. Verwenden Sie Kopfhörer, sonst hören Sie ein Echo.",
   Browser: "Browser",
   "Bulk actions": "Sammelaktionen",
-  "Business hours": "Geschäftszeiten",
   Busy: "Besetzt",
   "CSV or Excel file": "CSV- oder Excel-Datei",
   Call: "Anruf",
@@ -197,8 +186,6 @@ export const catalogue: Catalogue = {
   "Calls do not ring while you have an open e-mail.":
     "Solange Sie eine offene E-Mail haben, klingeln keine Anrufe.",
   "Calls go on without it.": "Anrufe laufen trotzdem weiter.",
-  "Calls of agents, call-backs and campaigns that the customer answered.":
-    "Anrufe von Agenten, Rückrufe und Kampagnenanrufe, die der Kunde angenommen hat.",
   "Calls off": "Anrufe aus",
   "Calls on": "Anrufe an",
   "Calls per minute for now: {0}. Leads lose no attempt.":
@@ -231,8 +218,6 @@ export const catalogue: Catalogue = {
   "Check again": "Erneut prüfen",
   "Choose Available to get offers again.":
     "Wählen Sie „Verfügbar“, um wieder Angebote zu erhalten.",
-  "Choose a channel and filters under Reports, and click Save report.":
-    "Wählen Sie unter „Berichte“ Kanal und Filter, und klicken Sie auf „Bericht speichern“.",
   "Choose a conversation": "Wählen Sie eine Konversation",
   "Choose a queue or a colleague.": "Wählen Sie eine Warteschlange oder einen Kollegen.",
   "Choose a time in the future.": "Wählen Sie einen Zeitpunkt in der Zukunft.",
@@ -245,7 +230,6 @@ export const catalogue: Catalogue = {
   Column: "Spalte",
   "Column {0}": "Spalte {0}",
   Columns: "Spalten",
-  Comment: "Kommentar",
   "Comment for the agent": "Kommentar für den Agenten",
   Comments: "Kommentare",
   Company: "Firma",
@@ -276,15 +260,10 @@ export const catalogue: Catalogue = {
   Continues: "Fortsetzung von",
   Conversation: "Konversation",
   Conversations: "Konversationen",
-  "Conversations that began to wait for a person, each counted once.":
-    "Konversationen, die auf einen Mitarbeiter zu warten begannen, jeweils einmal gezählt.",
-  "Conversations that were last resolved in this period.":
-    "Konversationen, die zuletzt in diesem Zeitraum gelöst wurden.",
   Copied: "Kopiert",
   Copy: "Kopieren",
   "Copy it now. It is not shown again.":
     "Bitte jetzt kopieren. Der Wert wird nicht erneut angezeigt.",
-  "Counted hours": "Gezählte Stunden",
   Country: "Land",
   "Country calling code": "Ländervorwahl",
   "Country of national numbers": "Land der nationalen Nummern",
@@ -294,16 +273,13 @@ export const catalogue: Catalogue = {
   "Current password": "Aktuelles Passwort",
   Customer: "Kunde",
   "Customer and details": "Kunde und Details",
-  Daily: "Täglich",
   Dark: "Dunkel",
   "Date and time": "Datum und Uhrzeit",
   Day: "Tag",
   Deadline: "Frist",
   "Decide for each number": "Für jede Nummer entscheiden",
   Decline: "Ablehnen",
-  "Declined or withdrawn": "Verweigert oder widerrufen",
   Delete: "Löschen",
-  "Delete the report {0} for all supervisors?": "Den Bericht {0} für alle Supervisoren löschen?",
   "Delete the view {0}? Its conversations stay.":
     "Ansicht {0} löschen? Ihre Konversationen bleiben erhalten.",
   "Delete this note": "Diese Notiz löschen",
@@ -345,8 +321,6 @@ export const catalogue: Catalogue = {
   "E-mail addresses": "E-Mail-Adressen",
   "E-mails": "E-Mails",
   "E-mails at a time": "Gleichzeitige E-Mails",
-  "Each call is in one row. A transferred call counts where it was first answered.":
-    "Jeder Anruf steht in einer Zeile. Ein weitergeleiteter zählt dort, wo er zuerst angenommen wurde.",
   "Each caller becomes a contact. You can also import them.":
     "Jeder Anrufer wird zum Kontakt. Sie können Kontakte auch importieren.",
   "Each row needs a name and an e-mail address. Write skills like billing:80; lang.de.":
@@ -386,8 +360,6 @@ export const catalogue: Catalogue = {
   Erase: "Daten löschen",
   Erasures: "Datenlöschungen",
   Error: "Fehler",
-  "Every call once, also after hours and if it ended in the menu.":
-    "Jeder Anruf einmal, auch außerhalb der Öffnungszeiten und wenn er im Menü endete.",
   Evidence: "Beleg",
   Expires: "Läuft ab",
   Export: "Exportieren",
@@ -403,12 +375,8 @@ export const catalogue: Catalogue = {
   Finished: "Abgeschlossen",
   "First name": "Vorname",
   "First numbers": "Erste Nummern",
-  "First response": "Erstantwort",
-  "First responses in time, as a share of those that were answered, abandoned or overdue.":
-    "Anteil fristgerechter Erstantworten an den beantworteten, abgebrochenen oder überfälligen Konversationen.",
   "First values": "Erste Werte",
   "First version": "Erste Version",
-  "First-contact resolution": "Erstlösungsquote",
   Flow: "Flow",
   Flows: "Flows",
   "Follow-up": "Fortsetzung",
@@ -421,7 +389,6 @@ export const catalogue: Catalogue = {
   "Forgot your password?": "Passwort vergessen?",
   Form: "Formular",
   Formatting: "Formatierung",
-  "Former recipient": "Ehemaliger Empfänger",
   Forward: "Weiterleiten",
   "Forward this message": "Diese Nachricht weiterleiten",
   Forwarded: "Weitergeleitet",
@@ -434,14 +401,7 @@ export const catalogue: Catalogue = {
   "Go back": "Zurückgehen",
   "Goals, teams and leave": "Ziele, Teams und Urlaub",
   Greeting: "Begrüßung",
-  "Group by": "Gruppieren nach",
   Guest: "Gast",
-  "Half of the conversations took no longer to resolve, without the time spent waiting for the customer.":
-    "Die Hälfte der Konversationen wurde in höchstens dieser Zeit gelöst, ohne das Warten auf den Kunden.",
-  "Half of the customers waited no longer for a person's first reply.":
-    "Die Hälfte der Kunden wartete höchstens so lange auf die erste Antwort eines Mitarbeiters.",
-  "Half of the later replies took no longer.":
-    "Die Hälfte der späteren Antworten dauerte höchstens so lange.",
   "Handle time": "Bearbeitungszeit",
   "Hangs up after one ring": "Legt nach einem Klingeln auf",
   "Has left the website": "Hat die Website verlassen",
@@ -477,14 +437,9 @@ export const catalogue: Catalogue = {
   "In the file": "In der Datei",
   "In the help centre": "Im Hilfecenter",
   "In three hours": "In drei Stunden",
-  "In time": "Fristgerecht",
   Inbox: "Posteingang",
-  Incoming: "Eingehend",
-  "Incoming also counts calls that reached no queue, short abandons, and conversations without a reply. A voicemail is also among the calls.":
-    "„Eingehend“ zählt auch Anrufe, die keine Warteschlange erreichten, Kurzabbrüche und Gespräche ohne Antwort. Eine Voicemail zählt auch bei den Anrufen.",
   "Incoming call": "Eingehender Anruf",
   "Incoming call from {0}": "Eingehender Anruf von {0}",
-  "Incoming calls": "Eingehende Anrufe",
   Incomplete: "Unvollständig",
   "Incomplete transcript": "Unvollständiges Transkript",
   "Incomplete, so its campaigns do not dial":
@@ -511,8 +466,6 @@ export const catalogue: Catalogue = {
   "It is sent in {0}.": "Wird auf {0} gesendet.",
   "It keeps its owner, and returns at once if the customer writes.":
     "Sie behält ihren Bearbeiter und kehrt sofort zurück, wenn der Kunde schreibt.",
-  "It keeps the page's channel, filters and grouping. All supervisors see it.":
-    "Er übernimmt Kanal, Filter und Gruppierung der Seite. Alle Supervisoren sehen ihn.",
   "It returned to the queue, because its owner ({0}) was away.":
     "Zurück in der Warteschlange, weil der Bearbeiter ({0}) abwesend war.",
   "It was opened because a message was not delivered.":
@@ -544,7 +497,6 @@ export const catalogue: Catalogue = {
   "Last e-mail: {0}": "Letzte E-Mail: {0}",
   "Last message": "Letzte Nachricht",
   "Last name": "Nachname",
-  "Last result": "Letztes Ergebnis",
   "Last used": "Zuletzt verwendet",
   Late: "Verspätet",
   "Late by {0}": "Um {0} verspätet",
@@ -613,9 +565,6 @@ export const catalogue: Catalogue = {
   "May see the data of minors": "Darf Daten von Minderjährigen sehen",
   "May send a first SMS to other numbers too": "Darf auch an andere Nummern eine erste SMS senden",
   "Mean compliance score": "Mittlere Compliance-Punktzahl",
-  "Median first response": "Erstantwort (Median)",
-  "Median next response": "Folgeantwort (Median)",
-  "Median resolution": "Lösungszeit (Median)",
   "Mentioned you in a story": "Hat Sie in einer Story erwähnt",
   Mentions: "Erwähnungen",
   "Mentions, assignments and missed deadlines appear here.":
@@ -638,7 +587,6 @@ export const catalogue: Catalogue = {
   "Model-scored": "Per Modell ausgewertet",
   "Monitor {0}": "{0} überwachen",
   Monitoring: "Überwachung",
-  Monthly: "Monatlich",
   "More actions": "Weitere Aktionen",
   "More callers are waiting.": "Weitere Anrufer warten.",
   "More ways to send": "Weitere Sendeoptionen",
@@ -647,7 +595,6 @@ export const catalogue: Catalogue = {
   Name: "Name",
   "Name, number or e-mail address": "Name, Nummer oder E-Mail-Adresse",
   "Near target": "Nahe am Zielwert",
-  "Needed no reply": "Keine Antwort nötig",
   "Needs a reply": "Antwort nötig",
   "Needs approval": "Genehmigung nötig",
   "Needs your reply": "Ihre Antwort nötig",
@@ -670,9 +617,7 @@ export const catalogue: Catalogue = {
   "Next attempt": "Nächster Versuch",
   "Next conversation": "Nächste Konversation",
   "Next lead of {0}": "Nächster Lead von {0}",
-  "Next response": "Folgeantwort",
   "Next week": "Nächste Woche",
-  "Next: {0}": "Nächster Versand: {0}",
   "No agent fits": "Kein passender Agent",
   "No agent has had this part of the call, so it has no outcome.":
     "Diesen Teil des Anrufs hat kein Agent bearbeitet, daher hat er keinen Abschlusscode.",
@@ -681,7 +626,6 @@ export const catalogue: Catalogue = {
   "No agent is logged in": "Kein Agent ist angemeldet",
   "No answer": "Keine Antwort",
   "No application node is running.": "Es läuft kein Anwendungsknoten.",
-  "No call has ended in this period": "In diesem Zeitraum endete kein Anruf",
   "No call-back is due.": "Es ist kein Rückruf fällig.",
   "No calls to {0}": "Keine Anrufe an {0}",
   "No capacity": "Keine Kapazität",
@@ -689,7 +633,6 @@ export const catalogue: Catalogue = {
   "No consent": "Keine Einwilligung",
   "No conversation fits the filters": "Keine Konversation passt zu den Filtern",
   "No conversation has been scored": "Keine Konversation wurde ausgewertet",
-  "No conversation has begun in this period": "In diesem Zeitraum begann keine Konversation",
   "No customer": "Kein Kunde",
   "No emergency calls": "Keine Notrufe",
   "No evidence": "Kein Beleg",
@@ -714,15 +657,12 @@ export const catalogue: Catalogue = {
   "Nobody has been called": "Niemand wurde angerufen",
   "Nobody has been erased": "Keine Personendaten wurden gelöscht",
   "Nobody has mentioned you": "Niemand hat Sie erwähnt",
-  "Nobody has rated a conversation in this period":
-    "In diesem Zeitraum hat niemand eine Konversation bewertet",
   "Nobody hears you": "Niemand hört Sie",
   "Nobody is late": "Niemand ist verspätet",
   "Nobody is waiting": "Niemand wartet",
   None: "Keine",
   Normal: "Normal",
   "Not answered": "Nicht beantwortet",
-  "Not answered: {0}": "Nicht beantwortet: {0}",
   "Not available": "Nicht verfügbar",
   "Not before": "Frühestens",
   "Not chosen": "Nicht ausgewählt",
@@ -738,8 +678,6 @@ export const catalogue: Catalogue = {
   "Not saved yet": "Noch nicht gespeichert",
   "Not saved yet, because desk does not respond. This tab keeps the note, and tries again.":
     "Noch nicht gespeichert, weil desk nicht antwortet. Dieser Tab behält die Notiz und versucht es erneut.",
-  "Not sent": "Nicht gesendet",
-  "Not sent to {0}": "Nicht gesendet an {0}",
   "Not sent, because a new message has just arrived. Read it, and then send your text again.":
     "Nicht gesendet, weil soeben eine neue Nachricht eingegangen ist. Lesen Sie sie und senden Sie Ihren Text dann erneut.",
   "Not the same": "Nicht identisch",
@@ -762,10 +700,7 @@ export const catalogue: Catalogue = {
   "Numbers on the list {0}: {1}.": "Nummern auf der Liste {0}: {1}.",
   "Numbers that begin with neither + nor 0": "Nummern, die weder mit + noch mit 0 beginnen",
   OK: "OK",
-  Occupancy: "Auslastung",
-  "Of these, after a transfer": "Davon nach Weiterleitung",
   Off: "Aus",
-  Offered: "Eingegangen",
   "Offered to you": "Ihnen angeboten",
   "Offers and messages appear on the desktop while you are in another window.":
     "Angebote und Nachrichten erscheinen auf dem Desktop, während Sie in einem anderen Fenster sind.",
@@ -783,7 +718,6 @@ export const catalogue: Catalogue = {
   "On the block list": "Auf der Blockierliste",
   "On the website": "Auf der Website",
   "One has a legal hold.": "Für einen gilt eine Löschsperre.",
-  "Only on request": "Nur auf Anforderung",
   "Only one is a minor.": "Nur einer ist minderjährig.",
   "Only the bot": "Nur der Bot",
   "Only the name is the same.": "Nur der Name ist gleich.",
@@ -815,7 +749,6 @@ export const catalogue: Catalogue = {
   "Other fields": "Weitere Felder",
   "Out of date: {0}": "Veraltet: {0}",
   Outbound: "Ausgehend",
-  "Outbound, answered": "Ausgehend, angenommen",
   Outcome: "Abschlusscode",
   "Outcome of {0}": "Abschlusscode von {0}",
   "Outgoing call": "Ausgehender Anruf",
@@ -857,10 +790,6 @@ export const catalogue: Catalogue = {
   "Preview dialling": "Vorschauwahl",
   Previous: "Zurück",
   "Previous conversation": "Vorherige Konversation",
-  "Previous month": "Voriger Monat",
-  "Previous period": "Vorheriger Zeitraum",
-  "Previous period: {0}": "Vorheriger Zeitraum: {0}",
-  "Previous week": "Vorige Woche",
   Priority: "Priorität",
   Privacy: "Datenschutz",
   "Privacy officer": "Datenschutzbeauftragter",
@@ -879,7 +808,6 @@ export const catalogue: Catalogue = {
   "Queue full": "Warteschlange voll",
   Queues: "Warteschlangen",
   Rating: "Bewertung",
-  Ratings: "Bewertungen",
   Read: "Gelesen",
   "Read about this lead, and then call or skip it":
     "Informieren Sie sich über diesen Lead, dann anrufen oder überspringen",
@@ -887,9 +815,6 @@ export const catalogue: Catalogue = {
   Reason: "Grund",
   Receipt: "Nachweis",
   "Recently active": "Kürzlich aktiv",
-  Recipients: "Empfänger",
-  "Recipients who may no longer read reports: {0}":
-    "Empfänger, die keine Berichte mehr lesen dürfen: {0}",
   Reconnecting: "Wird neu verbunden",
   Recording: "Aufzeichnung",
   "Recording notice": "Aufzeichnungshinweis",
@@ -909,8 +834,6 @@ export const catalogue: Catalogue = {
   "Remove {0} from every conversation?": "{0} aus allen Konversationen entfernen?",
   "Rename {0}": "{0} umbenennen",
   Reopen: "Wieder öffnen",
-  "Reopened: {0}": "Wieder geöffnet: {0}",
-  "Repeat contacts: {0}": "Wiederholte Kontakte: {0}",
   Replace: "Ersetzen",
   Replied: "Geantwortet",
   "Replies go to {0}, not to the customer.": "Antworten gehen an {0}, nicht an den Kunden.",
@@ -920,11 +843,8 @@ export const catalogue: Catalogue = {
   "Report caller": "Anrufer melden",
   "Reported by an agent": "Von einem Agenten gemeldet",
   Reports: "Berichte",
-  "Reports can be sent once an administrator has added an e-mail channel.":
-    "Berichte lassen sich senden, sobald ein Administrator einen E-Mail-Kanal angelegt hat.",
   "Requested by": "Angefordert von",
   "Required phrase": "Pflichtformulierung",
-  "Resolution time": "Lösungszeit",
   Resolve: "Lösen",
   "Resolve by": "Lösen bis",
   "Resolve {0}": "Lösung fällig: {0}",
@@ -938,7 +858,6 @@ export const catalogue: Catalogue = {
   "Respond {0}": "Antwort fällig: {0}",
   "Response time": "Antwortzeit",
   Result: "Ergebnis",
-  Results: "Ergebnisse",
   Resume: "Fortsetzen",
   "Resume recording": "Aufzeichnung fortsetzen",
   "Resume transcript": "Transkript fortsetzen",
@@ -958,7 +877,6 @@ export const catalogue: Catalogue = {
   Running: "Läuft",
   "SMS segments: {0}": "SMS-Segmente: {0}",
   Said: "Gesagt",
-  Satisfaction: "Zufriedenheit",
   Save: "Speichern",
   "Save as a draft, which is tested and published under Bot":
     "Als Entwurf speichern, der unter „Bot“ getestet und veröffentlicht wird",
@@ -966,18 +884,15 @@ export const catalogue: Catalogue = {
   "Save note": "Notiz speichern",
   "Save one to change its vocabulary, triggers and phrases.":
     "Speichern Sie eines, um Vokabular, Auslöser und Formulierungen zu ändern.",
-  "Save report": "Bericht speichern",
   "Saved replies": "Textbausteine",
   "Saved replies and articles": "Textbausteine und Artikel",
   "Saved reply": "Textbaustein",
-  "Saved reports": "Gespeicherte Berichte",
   "Saved views": "Gespeicherte Ansichten",
   "Saved.": "Gespeichert.",
   Saving: "Wird gespeichert",
   "Scan this with the app, and enter the code that it shows.":
     "Scannen Sie dies mit der App und geben Sie den angezeigten Code ein.",
   Scopes: "Berechtigungen",
-  Score: "Punktzahl",
   "Score again": "Erneut auswerten",
   "Score by rules alone": "Nur nach Regeln auswerten",
   Scorecard: "Bewertungsbogen",
@@ -1010,22 +925,18 @@ export const catalogue: Catalogue = {
   "Send and resolve": "Senden und lösen",
   "Send and snooze": "Senden und zurückstellen",
   "Send and wait for the customer": "Senden und auf Kunden warten",
-  "Send by e-mail": "Per E-Mail senden",
   "Send each new user a login link, unless you use single sign-on.":
     "Senden Sie jedem neuen Benutzer einen Anmeldelink, sofern Sie kein Single Sign-on nutzen.",
   "Send me a link": "Link anfordern",
   "Send me an e-mail if they stay unread for ten minutes.":
     "E-Mail senden, wenn sie zehn Minuten ungelesen bleiben.",
-  "Send now": "Jetzt senden",
   "Send this link to the user. It works once, within a day.":
     "Senden Sie diesen Link an den Benutzer. Er funktioniert einmal, innerhalb eines Tages.",
   Sender: "Absender",
   Sending: "Wird gesendet",
-  "Sending to {0}": "Wird an {0} gesendet",
   Sent: "Gesendet",
   "Sent through": "Gesendet über",
   "Sent to voicemail": "An Voicemail geleitet",
-  "Sent to {0}": "Gesendet an {0}",
   "Separate several with commas.": "Mehrere durch Kommas trennen.",
   "Service level": "Servicelevel",
   "Service level of all calls": "Servicelevel aller Anrufe",
@@ -1036,14 +947,11 @@ export const catalogue: Catalogue = {
   Settings: "Einstellungen",
   "Several answers fitted, so the bot handed over.":
     "Mehrere Antworten passten, daher hat der Bot übergeben.",
-  "Share of all calls": "Anteil an allen Anrufen",
   "Share with everybody": "Mit allen teilen",
   "Shared link": "Geteilter Link",
   Sheet: "Tabellenblatt",
   Shift: "Schicht",
   Shifts: "Schichten",
-  "Short abandons": "Kurzabbrüche",
-  "Short abandons, not counted: {0}": "Kurzabbrüche, nicht gezählt: {0}",
   "Show as text": "Als Text anzeigen",
   "Show more": "Mehr anzeigen",
   "Show quoted text": "Zitierten Text anzeigen",
@@ -1057,7 +965,6 @@ export const catalogue: Catalogue = {
   Skills: "Skills",
   "Skills, with levels from 1 to 100": "Skills, mit Stufen von 1 bis 100",
   Skip: "Überspringen",
-  "Skipped after a restore": "Nach einer Wiederherstellung übersprungen",
   "Slowed down": "Verlangsamt",
   Snooze: "Zurückstellen",
   Snoozed: "Zurückgestellt",
@@ -1067,7 +974,6 @@ export const catalogue: Catalogue = {
     "Einige Anrufe sind noch nicht indexiert. Suchen Sie gleich noch einmal.",
   "Somebody else has changed this. Open it again.":
     "Jemand anderes hat dies geändert. Öffnen Sie es erneut.",
-  "Sort by": "Sortieren nach",
   Spam: "Spam",
   Speaker: "Lautsprecher",
   Speaking: "Spricht",
@@ -1078,7 +984,6 @@ export const catalogue: Catalogue = {
   Status: "Status",
   "Status of {0}": "Status von {0}",
   "Still away. Due at {0}.": "Noch abwesend. Erwartet um {0}.",
-  "Still waiting": "Wartet noch",
   Stop: "Stoppen",
   "Stop monitoring": "Überwachung beenden",
   Stopped: "Gestoppt",
@@ -1164,10 +1069,6 @@ export const catalogue: Catalogue = {
     "Die Zeichen dieser Datei sind nicht eindeutig. Wählen Sie die Zeichenkodierung ihrer Sprache.",
   "The login was refused. The log of desk says why.":
     "Die Anmeldung wurde abgelehnt. Den Grund nennt das Protokoll von desk.",
-  "The mean time for which an answered conversation was open with an agent.":
-    "Die mittlere Zeit, die eine beantwortete Konversation bei einem Agenten offen war.",
-  "The mean time of talk, hold and wrap-up of an answered call.":
-    "Die mittlere Gesprächs-, Halte- und Nachbearbeitungszeit eines angenommenen Anrufs.",
   "The menu {0} does not exist, or does not belong to the centre's tenant.":
     "Das Menü {0} existiert nicht oder gehört nicht zum Mandanten des Centers.",
   "The microphone does not start. Close other programs that use it.":
@@ -1191,18 +1092,6 @@ export const catalogue: Catalogue = {
     "Der Suchindex ist noch unvollständig, daher können Ergebnisse fehlen.",
   "The sender may be forged: this e-mail has failed its domain's check (DMARC).":
     "Der Absender könnte gefälscht sein: Diese E-Mail hat die Prüfung ihrer Domain (DMARC) nicht bestanden.",
-  "The share of first contacts that an agent answered, and after which the customer did not call or write again within 7 days. A contact is a first one if there was none in the 7 days before. The figure is final 7 days after the period.":
-    "Der Anteil der beantworteten Erstkontakte, nach denen der Kunde innerhalb von 7 Tagen weder erneut angerufen noch geschrieben hat. Ein Erstkontakt ist einer, dem 7 Tage lang keiner vorausging. Der Wert steht 7 Tage nach dem Zeitraum fest.",
-  "The share of ratings that are 4 or 5 out of 5.":
-    "Der Anteil der Bewertungen mit 4 oder 5 von 5.",
-  "The share of the agents' available and busy time in which they were busy, on any channel.":
-    "Der Anteil der verfügbaren und beschäftigten Zeit der Agenten, in dem sie auf einem beliebigen Kanal beschäftigt waren.",
-  "The share of the same conversations in which a web visitor left without a reply or an address.":
-    "Der Anteil derselben Konversationen, die ein Website-Besucher ohne Antwort und ohne Adresse verlassen hat.",
-  "The share of the same waits in which the caller hung up.":
-    "Der Anteil derselben Wartevorgänge, in denen der Anrufer aufgelegt hat.",
-  "The share of the waits in a queue that were answered within the target. Call-backs and short abandons, which are hang-ups within 5 seconds, do not count.":
-    "Der Anteil der Wartevorgänge, die innerhalb der Zielzeit angenommen wurden. Rückrufe und Kurzabbrüche, also Auflegen innerhalb von 5 Sekunden, zählen nicht.",
   "The sheet has hidden rows or columns. Choose whether to import them.":
     "Das Tabellenblatt hat ausgeblendete Zeilen oder Spalten. Wählen Sie, ob sie importiert werden sollen.",
   "The six digits in your authenticator app.": "Die sechs Ziffern in Ihrer Authenticator-App.",
@@ -1277,7 +1166,6 @@ export const catalogue: Catalogue = {
   Time: "Zeit",
   "Time zone": "Zeitzone",
   Timeline: "Chronik",
-  "Times: median / 90th percentile": "Zeiten: Median / 90. Perzentil",
   Title: "Titel",
   To: "Bis",
   "To (recipients)": "An",
@@ -1289,13 +1177,10 @@ export const catalogue: Catalogue = {
   Tomorrow: "Morgen",
   "Too many attempts": "Zu viele Versuche",
   "Too many calls": "Zu viele Anrufe",
-  Total: "Gesamt",
   Transcript: "Transkript",
   "Transcript pending": "Transkript ausstehend",
   Transfer: "Transferieren",
   "Transferred by {0}": "Transferiert von {0}",
-  Transfers: "Transfers",
-  "Transfers: {0}": "Transfers: {0}",
   Translate: "Übersetzen",
   "Translate {0}": "{0} übersetzen",
   "Try again": "Erneut versuchen",
@@ -1338,7 +1223,6 @@ export const catalogue: Catalogue = {
   Visitor: "Besucher",
   "Visitor {0}": "Besucher {0}",
   Voicemail: "Voicemail",
-  "Voicemail in opening hours": "Voicemail während der Öffnungszeiten",
   Wait: "Wartezeit",
   "Wait for the customer": "Auf Kunden warten",
   Waited: "Gewartet",
@@ -1352,18 +1236,13 @@ export const catalogue: Catalogue = {
   "Waiting for the customer": "Wartet auf Kunden",
   "Waiting for {0}": "Warten auf {0}",
   "Waiting in your queues": "Wartende in Ihren Warteschlangen",
-  Waits: "Wartevorgänge",
-  "Waits in a queue": "Wartevorgänge in Warteschlangen",
-  "Warm transfer": "Übergabe nach Rückfrage",
   Warning: "Warnung",
   "Was asked to press a key": "Zum Tastendruck aufgefordert",
   "Was due {0}": "War fällig: {0}",
   "Web address of the header's file": "Webadresse der Datei in der Kopfzeile",
   Webhook: "Webhook",
   "Week of {0}": "Woche vom {0}",
-  Weekly: "Wöchentlich",
   Weight: "Gewichtung",
-  "What these figures mean": "Was diese Kennzahlen bedeuten",
   "What to do": "Was zu tun ist",
   "When it is sent": "Beim Senden",
   "When you send: {0}": "Wenn Sie senden: {0}",
@@ -1385,7 +1264,6 @@ export const catalogue: Catalogue = {
   "Write to the customer": "Dem Kunden schreiben",
   Writing: "Schreibt",
   "Written in {0}": "Verfasst auf {0}",
-  Yesterday: "Gestern",
   You: "Sie",
   "You are in no queue. Ask your administrator.":
     "Sie sind in keiner Warteschlange. Fragen Sie Ihre Administration.",
@@ -1422,7 +1300,6 @@ export const catalogue: Catalogue = {
   "Your signature": "Ihre Signatur",
   "Your status becomes Available.": "Ihr Status wechselt auf „Verfügbar“.",
   "{0} (not connected)": "{0} (nicht verbunden)",
-  "{0} answered": "{0} beantwortet",
   "{0} answered after {1} and talked for {2}.": "{0} nahm nach {1} an und sprach {2}.",
   "{0} answers": "{0} {0, plural, one {Antwort} other {Antworten}}",
   "{0} approved: {1}": "{0} hat genehmigt: {1}",
@@ -1440,7 +1317,6 @@ export const catalogue: Catalogue = {
   "{0} forwarded it as #{1}.": "{0} hat sie als #{1} weitergeleitet.",
   "{0} gets a login link that works for three days.":
     "{0} erhält einen Anmeldelink, der drei Tage gilt.",
-  "{0} got a reply": "{0} mit Antwort",
   "{0} has joined the call. The caller hears you both.":
     "{0} ist dem Anruf beigetreten. Der Anrufer hört Sie beide.",
   "{0} is away, so the customer may have to wait.":
@@ -1491,7 +1367,6 @@ export const catalogue: Catalogue = {
     "{0} hat sie zurückgestellt, bis Fall #{1} gelöst ist.",
   "{0} snoozed it until {1}.": "{0} hat sie bis {1} zurückgestellt.",
   "{0} stops working at once.": "{0} wird sofort ungültig.",
-  "{0} to answer": "{0} bis zur Annahme",
   "{0} took over the call.": "{0} hat den Anruf übernommen.",
   "{0} took over {1}.": "{0} hat {1} übernommen.",
   "{0} took the call over from {1} and talked for {2}.":

@@ -4,11 +4,8 @@ import type { Catalogue } from "../messages";
 export const catalogue: Catalogue = {
   "30 days": "30 días",
   "7 days": "7 días",
-  "90% within {0}": "El 90 % en {0}",
   "A call was connected late. For five minutes, each call has a free agent.":
     "Una llamada se conectó tarde. Durante cinco minutos, cada llamada tiene un agente libre.",
-  "A caller who is transferred to a queue waits again, but not after a warm transfer. The service level and the abandon rate count waits.":
-    "Quien es transferido a una cola vuelve a esperar, salvo en una transferencia con consulta. El nivel de servicio y la tasa de abandono cuentan esperas.",
   "A campaign calls a list of leads, within their hours and for your agents.":
     "Una campaña llama a una lista de contactos, dentro de su horario y para sus agentes.",
   "A cap or a trunk's limit is reached.": "Se alcanzó un tope o el límite de un troncal.",
@@ -42,7 +39,6 @@ export const catalogue: Catalogue = {
     "Una transferencia no puede marcar la extensión {0}. Haga una consulta.",
   "API token": "Token de API",
   "API tokens": "Tokens de API",
-  "Abandon rate": "Tasa de abandono",
   Abandoned: "Abandonadas",
   About: "Asunto",
   "About a product": "Sobre un producto",
@@ -78,10 +74,6 @@ export const catalogue: Catalogue = {
   All: "Todas",
   "All agents": "Todos los agentes",
   "All channels": "Todos los canales",
-  "All conversations": "Todas las conversaciones",
-  "All e-mail": "Todo el correo",
-  "All hours": "Todas las horas",
-  "All labels": "Todas las etiquetas",
   "All open": "Sin resolver",
   "All queues": "Todas las colas",
   "All three": "Los tres",
@@ -104,9 +96,7 @@ export const catalogue: Catalogue = {
   "Another language…": "Otro idioma…",
   "Another participant": "Otro participante",
   Answer: "Contestar",
-  "Answer time": "Tiempo de respuesta",
   Answered: "Atendidas",
-  "Answered after a transfer": "Atendidas tras transferencia",
   "Answering machine": "Contestador",
   "Answering waiting callers and calling numbers need the agent role.":
     "Para atender llamadas en espera y llamar a números se necesita el rol de agente.",
@@ -160,7 +150,6 @@ export const catalogue: Catalogue = {
     "Las dos pestañas comparten un micrófono. Use auriculares; de lo contrario, oirá eco.",
   Browser: "Navegador",
   "Bulk actions": "Acciones en bloque",
-  "Business hours": "Horario de atención",
   Busy: "Ocupado",
   "CSV or Excel file": "Archivo CSV o Excel",
   Call: "Llamada",
@@ -195,8 +184,6 @@ export const catalogue: Catalogue = {
   "Calls do not ring while you have an open e-mail.":
     "Las llamadas no suenan mientras tenga un correo abierto.",
   "Calls go on without it.": "Las llamadas continúan sin él.",
-  "Calls of agents, call-backs and campaigns that the customer answered.":
-    "Llamadas de agentes, devoluciones de llamada y llamadas de campañas que el cliente contestó.",
   "Calls off": "Llamadas: no",
   "Calls on": "Llamadas: sí",
   "Calls per minute for now: {0}. Leads lose no attempt.":
@@ -228,8 +215,6 @@ export const catalogue: Catalogue = {
   Check: "Comprobar",
   "Check again": "Comprobar de nuevo",
   "Choose Available to get offers again.": "Elija Disponible para volver a recibir ofertas.",
-  "Choose a channel and filters under Reports, and click Save report.":
-    "Elija un canal y filtros en Informes y pulse Guardar informe.",
   "Choose a conversation": "Elija una conversación",
   "Choose a queue or a colleague.": "Elija una cola o un compañero.",
   "Choose a time in the future.": "Elija un momento futuro.",
@@ -242,7 +227,6 @@ export const catalogue: Catalogue = {
   Column: "Columna",
   "Column {0}": "Columna {0}",
   Columns: "Columnas",
-  Comment: "Comentario",
   "Comment for the agent": "Comentario para el agente",
   Comments: "Comentarios",
   Company: "Empresa",
@@ -273,14 +257,9 @@ export const catalogue: Catalogue = {
   Continues: "Continúa",
   Conversation: "Conversación",
   Conversations: "Conversaciones",
-  "Conversations that began to wait for a person, each counted once.":
-    "Conversaciones que empezaron a esperar a una persona, contadas una sola vez.",
-  "Conversations that were last resolved in this period.":
-    "Conversaciones que se resolvieron por última vez en este periodo.",
   Copied: "Copiado",
   Copy: "Copiar",
   "Copy it now. It is not shown again.": "Cópielo ahora. No se volverá a mostrar.",
-  "Counted hours": "Horas que cuentan",
   Country: "País",
   "Country calling code": "Prefijo de país",
   "Country of national numbers": "País de los números nacionales",
@@ -290,17 +269,13 @@ export const catalogue: Catalogue = {
   "Current password": "Contraseña actual",
   Customer: "Cliente",
   "Customer and details": "Cliente y detalles",
-  Daily: "Cada día",
   Dark: "Oscuro",
   "Date and time": "Fecha y hora",
   Day: "Día",
   Deadline: "Plazo",
   "Decide for each number": "Decidir para cada número",
   Decline: "Rechazar",
-  "Declined or withdrawn": "Rechazadas o retiradas",
   Delete: "Eliminar",
-  "Delete the report {0} for all supervisors?":
-    "¿Eliminar el informe {0} para todos los supervisores?",
   "Delete the view {0}? Its conversations stay.":
     "¿Eliminar la vista {0}? Sus conversaciones se conservan.",
   "Delete this note": "Eliminar esta nota",
@@ -342,8 +317,6 @@ export const catalogue: Catalogue = {
   "E-mail addresses": "Direcciones de correo",
   "E-mails": "Correos",
   "E-mails at a time": "Correos a la vez",
-  "Each call is in one row. A transferred call counts where it was first answered.":
-    "Cada llamada está en una fila. Una transferida cuenta donde se atendió primero.",
   "Each caller becomes a contact. You can also import them.":
     "Cada persona que llama se convierte en un contacto. También puede importarlos.",
   "Each row needs a name and an e-mail address. Write skills like billing:80; lang.de.":
@@ -383,8 +356,6 @@ export const catalogue: Catalogue = {
   Erase: "Suprimir",
   Erasures: "Supresiones",
   Error: "Error",
-  "Every call once, also after hours and if it ended in the menu.":
-    "Cada llamada una vez, también fuera de horario y si terminó en el menú.",
   Evidence: "Evidencia",
   Expires: "Caduca",
   Export: "Exportar",
@@ -400,12 +371,8 @@ export const catalogue: Catalogue = {
   Finished: "Terminado",
   "First name": "Nombre de pila",
   "First numbers": "Primeros números",
-  "First response": "Primera respuesta",
-  "First responses in time, as a share of those that were answered, abandoned or overdue.":
-    "Proporción de primeras respuestas a tiempo entre las conversaciones respondidas, abandonadas o vencidas.",
   "First values": "Primeros valores",
   "First version": "Primera versión",
-  "First-contact resolution": "Resolución en el primer contacto",
   Flow: "Flujo",
   Flows: "Flujos",
   "Follow-up": "Continuación",
@@ -418,7 +385,6 @@ export const catalogue: Catalogue = {
   "Forgot your password?": "¿Olvidó su contraseña?",
   Form: "Formulario",
   Formatting: "Formato",
-  "Former recipient": "Antiguo destinatario",
   Forward: "Reenviar a…",
   "Forward this message": "Reenviar este mensaje",
   Forwarded: "Reenviado",
@@ -431,14 +397,7 @@ export const catalogue: Catalogue = {
   "Go back": "Volver",
   "Goals, teams and leave": "Objetivos, equipos y ausencias",
   Greeting: "Saludo",
-  "Group by": "Agrupar por",
   Guest: "Invitado",
-  "Half of the conversations took no longer to resolve, without the time spent waiting for the customer.":
-    "La mitad de las conversaciones se resolvió en este tiempo o menos, sin contar el tiempo de espera al cliente.",
-  "Half of the customers waited no longer for a person's first reply.":
-    "La mitad de los clientes esperó este tiempo o menos la primera respuesta de una persona.",
-  "Half of the later replies took no longer.":
-    "La mitad de las respuestas posteriores tardó este tiempo o menos.",
   "Handle time": "Tiempo de gestión",
   "Hangs up after one ring": "Cuelga tras un tono",
   "Has left the website": "Ha salido del sitio web",
@@ -474,14 +433,9 @@ export const catalogue: Catalogue = {
   "In the file": "En el archivo",
   "In the help centre": "En el centro de ayuda",
   "In three hours": "En tres horas",
-  "In time": "A tiempo",
   Inbox: "Bandeja",
-  Incoming: "Entrantes",
-  "Incoming also counts calls that reached no queue, short abandons, and conversations without a reply. A voicemail is also among the calls.":
-    "«Entrantes» incluye las llamadas que no llegaron a una cola, los abandonos cortos y las conversaciones sin respuesta. Un mensaje de voz figura también entre las llamadas.",
   "Incoming call": "Llamada entrante",
   "Incoming call from {0}": "Llamada entrante de {0}",
-  "Incoming calls": "Llamadas entrantes",
   Incomplete: "Incompleta",
   "Incomplete transcript": "Transcripción incompleta",
   "Incomplete, so its campaigns do not dial": "Incompleta, así que sus campañas no marcan",
@@ -506,8 +460,6 @@ export const catalogue: Catalogue = {
   "It is sent in {0}.": "Se envía en {0}.",
   "It keeps its owner, and returns at once if the customer writes.":
     "Conserva su responsable y vuelve en cuanto el cliente escribe.",
-  "It keeps the page's channel, filters and grouping. All supervisors see it.":
-    "Conserva el canal, los filtros y la agrupación de la página. Lo ven todos los supervisores.",
   "It returned to the queue, because its owner ({0}) was away.":
     "Volvió a la cola porque su responsable ({0}) estaba ausente.",
   "It was opened because a message was not delivered.": "Se abrió porque un mensaje no se entregó.",
@@ -538,7 +490,6 @@ export const catalogue: Catalogue = {
   "Last e-mail: {0}": "Último correo: {0}",
   "Last message": "Último mensaje",
   "Last name": "Apellidos",
-  "Last result": "Último resultado",
   "Last used": "Último uso",
   Late: "Con retraso",
   "Late by {0}": "{0} de retraso",
@@ -606,9 +557,6 @@ export const catalogue: Catalogue = {
   "May see the data of minors": "Puede ver los datos de menores",
   "May send a first SMS to other numbers too": "Puede enviar un primer SMS también a otros números",
   "Mean compliance score": "Puntuación media de cumplimiento",
-  "Median first response": "Primera respuesta (mediana)",
-  "Median next response": "Siguiente respuesta (mediana)",
-  "Median resolution": "Resolución (mediana)",
   "Mentioned you in a story": "Le mencionó en una historia",
   Mentions: "Menciones",
   "Mentions, assignments and missed deadlines appear here.":
@@ -631,7 +579,6 @@ export const catalogue: Catalogue = {
   "Model-scored": "Puntuado por un modelo",
   "Monitor {0}": "Supervisar a {0}",
   Monitoring: "Supervisión",
-  Monthly: "Cada mes",
   "More actions": "Más acciones",
   "More callers are waiting.": "Hay más llamadas en espera.",
   "More ways to send": "Más formas de enviar",
@@ -640,7 +587,6 @@ export const catalogue: Catalogue = {
   Name: "Nombre",
   "Name, number or e-mail address": "Nombre, número o correo",
   "Near target": "Cerca del límite",
-  "Needed no reply": "No requería respuesta",
   "Needs a reply": "Sin responder",
   "Needs approval": "Requiere aprobación",
   "Needs your reply": "Esperan su respuesta",
@@ -663,9 +609,7 @@ export const catalogue: Catalogue = {
   "Next attempt": "Próximo intento",
   "Next conversation": "Conversación siguiente",
   "Next lead of {0}": "Siguiente contacto de {0}",
-  "Next response": "Siguiente respuesta",
   "Next week": "La próxima semana",
-  "Next: {0}": "Próximo: {0}",
   "No agent fits": "Ningún agente apto",
   "No agent has had this part of the call, so it has no outcome.":
     "Ningún agente atendió esta parte de la llamada, así que no tiene resultado.",
@@ -674,7 +618,6 @@ export const catalogue: Catalogue = {
   "No agent is logged in": "No hay agentes conectados",
   "No answer": "Sin respuesta",
   "No application node is running.": "No hay ningún nodo de aplicaciones en marcha.",
-  "No call has ended in this period": "Ninguna llamada terminó en este periodo",
   "No call-back is due.": "No hay que devolver ninguna llamada.",
   "No calls to {0}": "Sin llamadas al {0}",
   "No capacity": "Sin capacidad",
@@ -682,7 +625,6 @@ export const catalogue: Catalogue = {
   "No consent": "Sin consentimiento",
   "No conversation fits the filters": "Ninguna conversación cumple los filtros",
   "No conversation has been scored": "No se ha puntuado ninguna conversación",
-  "No conversation has begun in this period": "Ninguna conversación empezó en este periodo",
   "No customer": "Ningún cliente",
   "No emergency calls": "Sin llamadas de emergencia",
   "No evidence": "Sin evidencia",
@@ -707,15 +649,12 @@ export const catalogue: Catalogue = {
   "Nobody has been called": "No se ha llamado a nadie",
   "Nobody has been erased": "No se ha suprimido a nadie",
   "Nobody has mentioned you": "No tiene menciones",
-  "Nobody has rated a conversation in this period":
-    "Nadie ha valorado una conversación en este periodo",
   "Nobody hears you": "Nadie le oye",
   "Nobody is late": "Nadie llega tarde",
   "Nobody is waiting": "Nadie espera",
   None: "Ninguno",
   Normal: "Normal",
   "Not answered": "No respondida",
-  "Not answered: {0}": "Sin contestar: {0}",
   "Not available": "No disponible",
   "Not before": "No antes de",
   "Not chosen": "Sin elegir",
@@ -731,8 +670,6 @@ export const catalogue: Catalogue = {
   "Not saved yet": "Aún no guardada",
   "Not saved yet, because desk does not respond. This tab keeps the note, and tries again.":
     "Aún no se ha guardado porque desk no responde. Esta pestaña conserva la nota y vuelve a intentarlo.",
-  "Not sent": "No enviado",
-  "Not sent to {0}": "No enviado a {0}",
   "Not sent, because a new message has just arrived. Read it, and then send your text again.":
     "No se envió porque acaba de llegar un mensaje nuevo. Léalo y vuelva a enviar su texto.",
   "Not the same": "No es la misma persona",
@@ -755,10 +692,7 @@ export const catalogue: Catalogue = {
   "Numbers on the list {0}: {1}.": "Números en la lista {0}: {1}.",
   "Numbers that begin with neither + nor 0": "Números que no empiezan por + ni por 0",
   OK: "Bien",
-  Occupancy: "Ocupación",
-  "Of these, after a transfer": "De ellas, tras transferencia",
   Off: "No",
-  Offered: "Recibidas",
   "Offered to you": "Ofrecida a usted",
   "Offers and messages appear on the desktop while you are in another window.":
     "Las ofertas y los mensajes aparecen en el escritorio mientras está en otra ventana.",
@@ -776,7 +710,6 @@ export const catalogue: Catalogue = {
   "On the block list": "En la lista de bloqueados",
   "On the website": "En el sitio web",
   "One has a legal hold.": "Uno tiene una retención legal.",
-  "Only on request": "Solo a petición",
   "Only one is a minor.": "Solo uno es menor de edad.",
   "Only the bot": "Solo el bot",
   "Only the name is the same.": "Solo coincide el nombre.",
@@ -807,7 +740,6 @@ export const catalogue: Catalogue = {
   "Other fields": "Otros campos",
   "Out of date: {0}": "Desactualizado: {0}",
   Outbound: "Saliente",
-  "Outbound, answered": "Salientes contestadas",
   Outcome: "Tipificación",
   "Outcome of {0}": "Tipificación de {0}",
   "Outgoing call": "Llamada saliente",
@@ -849,10 +781,6 @@ export const catalogue: Catalogue = {
   "Preview dialling": "Con vista previa",
   Previous: "Anterior",
   "Previous conversation": "Conversación anterior",
-  "Previous month": "Mes anterior",
-  "Previous period": "Periodo anterior",
-  "Previous period: {0}": "Periodo anterior: {0}",
-  "Previous week": "Semana anterior",
   Priority: "Prioridad",
   Privacy: "Privacidad",
   "Privacy officer": "Responsable de privacidad",
@@ -871,7 +799,6 @@ export const catalogue: Catalogue = {
   "Queue full": "Cola llena",
   Queues: "Colas",
   Rating: "Valoración",
-  Ratings: "Valoraciones",
   Read: "Leído",
   "Read about this lead, and then call or skip it":
     "Lea la ficha y después llame u omita el contacto",
@@ -879,9 +806,6 @@ export const catalogue: Catalogue = {
   Reason: "Motivo",
   Receipt: "Comprobante",
   "Recently active": "Con actividad reciente",
-  Recipients: "Destinatarios",
-  "Recipients who may no longer read reports: {0}":
-    "Destinatarios que ya no pueden leer informes: {0}",
   Reconnecting: "Reconectando",
   Recording: "Grabación",
   "Recording notice": "Aviso de grabación",
@@ -901,8 +825,6 @@ export const catalogue: Catalogue = {
   "Remove {0} from every conversation?": "¿Quitar {0} de todas las conversaciones?",
   "Rename {0}": "Cambiar el nombre de {0}",
   Reopen: "Reabrir",
-  "Reopened: {0}": "Reabiertas: {0}",
-  "Repeat contacts: {0}": "Contactos repetidos: {0}",
   Replace: "Reemplazar",
   Replied: "Respondida",
   "Replies go to {0}, not to the customer.": "Las respuestas van a {0}, no al cliente.",
@@ -912,11 +834,8 @@ export const catalogue: Catalogue = {
   "Report caller": "Denunciar al llamante",
   "Reported by an agent": "Denunciado por un agente",
   Reports: "Informes",
-  "Reports can be sent once an administrator has added an e-mail channel.":
-    "Los informes podrán enviarse cuando un administrador añada un canal de correo.",
   "Requested by": "Solicitada por",
   "Required phrase": "Frase obligatoria",
-  "Resolution time": "Tiempo de resolución",
   Resolve: "Resolver",
   "Resolve by": "Resolver antes de",
   "Resolve {0}": "Resolver {0}",
@@ -930,7 +849,6 @@ export const catalogue: Catalogue = {
   "Respond {0}": "Responder {0}",
   "Response time": "Tiempo de respuesta",
   Result: "Resultado",
-  Results: "Resultados",
   Resume: "Reanudar",
   "Resume recording": "Reanudar la grabación",
   "Resume transcript": "Reanudar la transcripción",
@@ -950,7 +868,6 @@ export const catalogue: Catalogue = {
   Running: "En marcha",
   "SMS segments: {0}": "Segmentos de SMS: {0}",
   Said: "Dicho",
-  Satisfaction: "Satisfacción",
   Save: "Guardar",
   "Save as a draft, which is tested and published under Bot":
     "Guardar como borrador, que se prueba y se publica en Bot",
@@ -958,18 +875,15 @@ export const catalogue: Catalogue = {
   "Save note": "Guardar la nota",
   "Save one to change its vocabulary, triggers and phrases.":
     "Guarde uno para cambiar su vocabulario, sus activadores y sus frases.",
-  "Save report": "Guardar informe",
   "Saved replies": "Respuestas guardadas",
   "Saved replies and articles": "Respuestas guardadas y artículos",
   "Saved reply": "Respuesta guardada",
-  "Saved reports": "Informes guardados",
   "Saved views": "Vistas guardadas",
   "Saved.": "Guardado.",
   Saving: "Guardando",
   "Scan this with the app, and enter the code that it shows.":
     "Escanéelo con la aplicación e introduzca el código que muestre.",
   Scopes: "Permisos",
-  Score: "Puntuación",
   "Score again": "Puntuar de nuevo",
   "Score by rules alone": "Puntuación solo por reglas",
   Scorecard: "Ficha de evaluación",
@@ -1002,22 +916,18 @@ export const catalogue: Catalogue = {
   "Send and resolve": "Enviar y resolver",
   "Send and snooze": "Enviar y posponer",
   "Send and wait for the customer": "Enviar y esperar al cliente",
-  "Send by e-mail": "Enviar por correo",
   "Send each new user a login link, unless you use single sign-on.":
     "Envíe un enlace de acceso a cada usuario nuevo, salvo que use el inicio de sesión único.",
   "Send me a link": "Enviarme un enlace",
   "Send me an e-mail if they stay unread for ten minutes.":
     "Enviarme un correo si siguen sin leer diez minutos.",
-  "Send now": "Enviar ahora",
   "Send this link to the user. It works once, within a day.":
     "Envíe este enlace al usuario. Funciona una vez, durante un día.",
   Sender: "Remitente",
   Sending: "Enviando",
-  "Sending to {0}": "Enviando a {0}",
   Sent: "Enviado",
   "Sent through": "Enviado a través de",
   "Sent to voicemail": "Enviada al buzón de voz",
-  "Sent to {0}": "Enviado a {0}",
   "Separate several with commas.": "Separe varios con comas.",
   "Service level": "Nivel de servicio",
   "Service level of all calls": "Nivel de servicio de todas las llamadas",
@@ -1028,14 +938,11 @@ export const catalogue: Catalogue = {
   Settings: "Ajustes",
   "Several answers fitted, so the bot handed over.":
     "Había varias respuestas posibles y el bot la transfirió.",
-  "Share of all calls": "Parte de todas las llamadas",
   "Share with everybody": "Compartir con todos",
   "Shared link": "Enlace compartido",
   Sheet: "Hoja",
   Shift: "Turno",
   Shifts: "Turnos",
-  "Short abandons": "Abandonos cortos",
-  "Short abandons, not counted: {0}": "Abandonos cortos, no contados: {0}",
   "Show as text": "Mostrar como texto",
   "Show more": "Mostrar más",
   "Show quoted text": "Mostrar el texto citado",
@@ -1048,7 +955,6 @@ export const catalogue: Catalogue = {
   Skills: "Habilidades",
   "Skills, with levels from 1 to 100": "Habilidades, con niveles de 1 a 100",
   Skip: "Omitir",
-  "Skipped after a restore": "Omitido tras una restauración",
   "Slowed down": "Ralentizada",
   Snooze: "Posponer",
   Snoozed: "Pospuestas",
@@ -1057,7 +963,6 @@ export const catalogue: Catalogue = {
   "Some calls are not indexed yet. Search again in a moment.":
     "Algunas llamadas aún no están indexadas. Vuelva a buscar en un momento.",
   "Somebody else has changed this. Open it again.": "Otra persona lo ha cambiado. Ábralo de nuevo.",
-  "Sort by": "Ordenar por",
   Spam: "Spam",
   Speaker: "Altavoz",
   Speaking: "Hablando",
@@ -1068,7 +973,6 @@ export const catalogue: Catalogue = {
   Status: "Estado",
   "Status of {0}": "Estado de {0}",
   "Still away. Due at {0}.": "Sigue ausente. Debía empezar a las {0}.",
-  "Still waiting": "Sigue esperando",
   Stop: "Detener",
   "Stop monitoring": "Dejar de supervisar",
   Stopped: "Detenida",
@@ -1154,10 +1058,6 @@ export const catalogue: Catalogue = {
     "No se reconocen las letras de este archivo. Elija la codificación de su idioma.",
   "The login was refused. The log of desk says why.":
     "Se rechazó el acceso. El registro de desk indica el motivo.",
-  "The mean time for which an answered conversation was open with an agent.":
-    "Tiempo medio que una conversación respondida estuvo abierta con un agente.",
-  "The mean time of talk, hold and wrap-up of an answered call.":
-    "Tiempo medio de conversación, retención y cierre de una llamada atendida.",
   "The menu {0} does not exist, or does not belong to the centre's tenant.":
     "El menú {0} no existe o no pertenece al inquilino del centro.",
   "The microphone does not start. Close other programs that use it.":
@@ -1181,17 +1081,6 @@ export const catalogue: Catalogue = {
     "El índice de búsqueda aún no está completo, por lo que pueden faltar resultados.",
   "The sender may be forged: this e-mail has failed its domain's check (DMARC).":
     "El remitente puede ser falso: este correo no superó la comprobación de su dominio (DMARC).",
-  "The share of first contacts that an agent answered, and after which the customer did not call or write again within 7 days. A contact is a first one if there was none in the 7 days before. The figure is final 7 days after the period.":
-    "La parte de los primeros contactos atendidos tras los que el cliente no volvió a llamar ni a escribir en 7 días. Un contacto es el primero si no hubo otro en los 7 días anteriores. La cifra es definitiva 7 días después del periodo.",
-  "The share of ratings that are 4 or 5 out of 5.": "Proporción de valoraciones de 4 o 5 sobre 5.",
-  "The share of the agents' available and busy time in which they were busy, on any channel.":
-    "Proporción del tiempo disponible y ocupado de los agentes en que estuvieron ocupados, en cualquier canal.",
-  "The share of the same conversations in which a web visitor left without a reply or an address.":
-    "Proporción de esas mismas conversaciones en que un visitante web se fue sin recibir respuesta ni dejar una dirección.",
-  "The share of the same waits in which the caller hung up.":
-    "La parte de esas mismas esperas en las que el llamante colgó.",
-  "The share of the waits in a queue that were answered within the target. Call-backs and short abandons, which are hang-ups within 5 seconds, do not count.":
-    "La parte de las esperas en cola atendidas dentro del objetivo. No cuentan las devoluciones de llamada ni los abandonos cortos, es decir, colgar en 5 segundos.",
   "The sheet has hidden rows or columns. Choose whether to import them.":
     "La hoja tiene filas o columnas ocultas. Elija si desea importarlas.",
   "The six digits in your authenticator app.":
@@ -1266,7 +1155,6 @@ export const catalogue: Catalogue = {
   Time: "Hora",
   "Time zone": "Zona horaria",
   Timeline: "Historial",
-  "Times: median / 90th percentile": "Tiempos: mediana / percentil 90",
   Title: "Título",
   To: "Hasta",
   "To (recipients)": "Para",
@@ -1278,13 +1166,10 @@ export const catalogue: Catalogue = {
   Tomorrow: "Mañana",
   "Too many attempts": "Demasiados intentos",
   "Too many calls": "Demasiadas llamadas",
-  Total: "Total",
   Transcript: "Transcripción",
   "Transcript pending": "Transcripción pendiente",
   Transfer: "Transferir",
   "Transferred by {0}": "Transferida por {0}",
-  Transfers: "Transferencias",
-  "Transfers: {0}": "Transferencias: {0}",
   Translate: "Traducir",
   "Translate {0}": "Traducir {0}",
   "Try again": "Reintentar",
@@ -1326,7 +1211,6 @@ export const catalogue: Catalogue = {
   Visitor: "Visitante",
   "Visitor {0}": "Visitante {0}",
   Voicemail: "Buzón de voz",
-  "Voicemail in opening hours": "Buzón de voz en horario de atención",
   Wait: "Espera",
   "Wait for the customer": "Esperar al cliente",
   Waited: "Esperó",
@@ -1340,18 +1224,13 @@ export const catalogue: Catalogue = {
   "Waiting for the customer": "Esperando al cliente",
   "Waiting for {0}": "Esperando a {0}",
   "Waiting in your queues": "En espera en sus colas",
-  Waits: "Esperas",
-  "Waits in a queue": "Esperas en cola",
-  "Warm transfer": "Transferencia con consulta",
   Warning: "Aviso",
   "Was asked to press a key": "Se le pidió pulsar una tecla",
   "Was due {0}": "Venció {0}",
   "Web address of the header's file": "Dirección web del archivo del encabezado",
   Webhook: "Webhook",
   "Week of {0}": "Semana del {0}",
-  Weekly: "Cada semana",
   Weight: "Peso",
-  "What these figures mean": "Qué significan estas cifras",
   "What to do": "Qué hacer",
   "When it is sent": "Al enviarse",
   "When you send: {0}": "Al enviar: {0}",
@@ -1373,7 +1252,6 @@ export const catalogue: Catalogue = {
   "Write to the customer": "Escribir al cliente",
   Writing: "Escribiendo",
   "Written in {0}": "Escrito en {0}",
-  Yesterday: "Ayer",
   You: "Usted",
   "You are in no queue. Ask your administrator.":
     "No está en ninguna cola. Consulte a su administrador.",
@@ -1408,7 +1286,6 @@ export const catalogue: Catalogue = {
   "Your signature": "Su firma",
   "Your status becomes Available.": "Su estado pasará a Disponible.",
   "{0} (not connected)": "{0} (sin conectar)",
-  "{0} answered": "{0} {0, plural, one {atendida} many {atendidas} other {atendidas}}",
   "{0} answered after {1} and talked for {2}.": "{0} respondió tras {1} y habló durante {2}.",
   "{0} answers": "{0} {0, plural, one {respuesta} many {respuestas} other {respuestas}}",
   "{0} approved: {1}": "{0} aprobó: {1}",
@@ -1427,7 +1304,6 @@ export const catalogue: Catalogue = {
   "{0} forwarded it as #{1}.": "{0} la reenvió como #{1}.",
   "{0} gets a login link that works for three days.":
     "{0} recibirá un enlace de acceso válido durante tres días.",
-  "{0} got a reply": "{0} con respuesta",
   "{0} has joined the call. The caller hears you both.":
     "{0} se ha unido a la llamada. El cliente les oye a ambos.",
   "{0} is away, so the customer may have to wait.":
@@ -1476,7 +1352,6 @@ export const catalogue: Catalogue = {
     "{0} la pospuso hasta que se resuelva el caso #{1}.",
   "{0} snoozed it until {1}.": "{0} la pospuso hasta: {1}.",
   "{0} stops working at once.": "{0} deja de funcionar de inmediato.",
-  "{0} to answer": "{0} hasta responder",
   "{0} took over the call.": "{0} asumió la llamada.",
   "{0} took over {1}.": "{0} asumió {1}.",
   "{0} took the call over from {1} and talked for {2}.":

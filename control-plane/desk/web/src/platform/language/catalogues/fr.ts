@@ -4,11 +4,8 @@ import type { Catalogue } from "../messages";
 export const catalogue: Catalogue = {
   "30 days": "30 jours",
   "7 days": "7 jours",
-  "90% within {0}": "90 % en {0} au plus",
   "A call was connected late. For five minutes, each call has a free agent.":
     "Un appel a été connecté en retard. Pendant cinq minutes, chaque appel dispose d’un agent libre.",
-  "A caller who is transferred to a queue waits again, but not after a warm transfer. The service level and the abandon rate count waits.":
-    "Un appelant transféré vers une file attend de nouveau, sauf après un transfert accompagné. Le niveau de service et le taux d’abandon comptent les attentes.",
   "A campaign calls a list of leads, within their hours and for your agents.":
     "Une campagne appelle une liste de prospects, dans leurs horaires et pour vos agents.",
   "A cap or a trunk's limit is reached.": "Un plafond ou la limite d’un trunk est atteint.",
@@ -42,7 +39,6 @@ export const catalogue: Catalogue = {
     "Un transfert ne peut pas composer le poste {0}. Lancez plutôt une consultation.",
   "API token": "Jeton d’API",
   "API tokens": "Jetons d’API",
-  "Abandon rate": "Taux d’abandon",
   Abandoned: "Abandons",
   About: "Sujet",
   "About a product": "À propos d’un produit",
@@ -78,10 +74,6 @@ export const catalogue: Catalogue = {
   All: "Tout",
   "All agents": "Tous les agents",
   "All channels": "Tous les canaux",
-  "All conversations": "Toutes les conversations",
-  "All e-mail": "Tous les e-mails",
-  "All hours": "Toutes les heures",
-  "All labels": "Toutes les étiquettes",
   "All open": "Non résolues",
   "All queues": "Toutes les files",
   "All three": "Les trois",
@@ -104,9 +96,7 @@ export const catalogue: Catalogue = {
   "Another language…": "Autre langue…",
   "Another participant": "Autre participant",
   Answer: "Décrocher",
-  "Answer time": "Délai de décroché",
   Answered: "Répondus",
-  "Answered after a transfer": "Décrochés après transfert",
   "Answering machine": "Répondeur",
   "Answering waiting callers and calling numbers need the agent role.":
     "Répondre aux appelants en attente et appeler des numéros exige le rôle d’agent.",
@@ -160,7 +150,6 @@ export const catalogue: Catalogue = {
     "Les deux onglets partagent un microphone. Utilisez un casque, sinon vous entendrez un écho.",
   Browser: "Navigateur",
   "Bulk actions": "Actions groupées",
-  "Business hours": "Heures ouvrées",
   Busy: "Occupé",
   "CSV or Excel file": "Fichier CSV ou Excel",
   Call: "Appel",
@@ -196,8 +185,6 @@ export const catalogue: Catalogue = {
   "Calls do not ring while you have an open e-mail.":
     "Les appels ne sonnent pas tant que vous avez un e-mail ouvert.",
   "Calls go on without it.": "Les appels se poursuivent malgré tout.",
-  "Calls of agents, call-backs and campaigns that the customer answered.":
-    "Appels d’agents, rappels et appels de campagne auxquels le client a répondu.",
   "Calls off": "Appels : non",
   "Calls on": "Appels : oui",
   "Calls per minute for now: {0}. Leads lose no attempt.":
@@ -230,8 +217,6 @@ export const catalogue: Catalogue = {
   "Check again": "Revérifier",
   "Choose Available to get offers again.":
     "Choisissez Disponible pour recevoir de nouveau des propositions.",
-  "Choose a channel and filters under Reports, and click Save report.":
-    "Choisissez un canal et des filtres dans Rapports, puis cliquez sur Enregistrer le rapport.",
   "Choose a conversation": "Choisissez une conversation",
   "Choose a queue or a colleague.": "Choisissez une file ou un collègue.",
   "Choose a time in the future.": "Choisissez une heure à venir.",
@@ -244,7 +229,6 @@ export const catalogue: Catalogue = {
   Column: "Colonne",
   "Column {0}": "Colonne {0}",
   Columns: "Colonnes",
-  Comment: "Commentaire",
   "Comment for the agent": "Commentaire pour l’agent",
   Comments: "Commentaires",
   Company: "Entreprise",
@@ -275,14 +259,9 @@ export const catalogue: Catalogue = {
   Continues: "Suite de",
   Conversation: "Conversation",
   Conversations: "Conversations",
-  "Conversations that began to wait for a person, each counted once.":
-    "Conversations mises en attente d’un agent, comptées une seule fois.",
-  "Conversations that were last resolved in this period.":
-    "Conversations résolues pour la dernière fois sur cette période.",
   Copied: "Copié",
   Copy: "Copier",
   "Copy it now. It is not shown again.": "Copiez-le maintenant. Il ne sera plus affiché.",
-  "Counted hours": "Heures prises en compte",
   Country: "Pays",
   "Country calling code": "Indicatif du pays",
   "Country of national numbers": "Pays des numéros nationaux",
@@ -292,17 +271,13 @@ export const catalogue: Catalogue = {
   "Current password": "Mot de passe actuel",
   Customer: "Client",
   "Customer and details": "Client et détails",
-  Daily: "Chaque jour",
   Dark: "Sombre",
   "Date and time": "Date et heure",
   Day: "Jour",
   Deadline: "Échéance",
   "Decide for each number": "Décider pour chaque numéro",
   Decline: "Refuser",
-  "Declined or withdrawn": "Refusé ou retiré",
   Delete: "Supprimer",
-  "Delete the report {0} for all supervisors?":
-    "Supprimer le rapport {0} pour tous les superviseurs ?",
   "Delete the view {0}? Its conversations stay.":
     "Supprimer la vue {0} ? Ses conversations sont conservées.",
   "Delete this note": "Supprimer cette note",
@@ -344,8 +319,6 @@ export const catalogue: Catalogue = {
   "E-mail addresses": "Adresses e-mail",
   "E-mails": "E-mails",
   "E-mails at a time": "E-mails simultanés",
-  "Each call is in one row. A transferred call counts where it was first answered.":
-    "Chaque appel figure dans une seule ligne. Un appel transféré compte là où il a d’abord été décroché.",
   "Each caller becomes a contact. You can also import them.":
     "Chaque appelant devient un contact. Vous pouvez aussi en importer.",
   "Each row needs a name and an e-mail address. Write skills like billing:80; lang.de.":
@@ -385,8 +358,6 @@ export const catalogue: Catalogue = {
   Erase: "Effacer",
   Erasures: "Effacements",
   Error: "Erreur",
-  "Every call once, also after hours and if it ended in the menu.":
-    "Chaque appel une fois, même hors horaires ou s’il s’est terminé dans le menu.",
   Evidence: "Preuves",
   Expires: "Expiration",
   Export: "Exporter",
@@ -402,12 +373,8 @@ export const catalogue: Catalogue = {
   Finished: "Traité",
   "First name": "Prénom",
   "First numbers": "Premiers numéros",
-  "First response": "Première réponse",
-  "First responses in time, as a share of those that were answered, abandoned or overdue.":
-    "Part des premières réponses dans les délais, parmi les conversations ayant reçu une réponse, abandonnées ou en retard.",
   "First values": "Premières valeurs",
   "First version": "Première version",
-  "First-contact resolution": "Résolution au premier contact",
   Flow: "Scénario",
   Flows: "Scénarios",
   "Follow-up": "Suite",
@@ -420,7 +387,6 @@ export const catalogue: Catalogue = {
   "Forgot your password?": "Mot de passe oublié ?",
   Form: "Formulaire",
   Formatting: "Mise en forme",
-  "Former recipient": "Ancien destinataire",
   Forward: "Faire suivre",
   "Forward this message": "Faire suivre ce message",
   Forwarded: "Transféré",
@@ -433,14 +399,7 @@ export const catalogue: Catalogue = {
   "Go back": "Retour",
   "Goals, teams and leave": "Objectifs, équipes et congés",
   Greeting: "Accueil",
-  "Group by": "Grouper par",
   Guest: "Invité",
-  "Half of the conversations took no longer to resolve, without the time spent waiting for the customer.":
-    "La moitié des conversations ont été résolues dans ce délai, hors temps passé à attendre le client.",
-  "Half of the customers waited no longer for a person's first reply.":
-    "La moitié des clients ont reçu la première réponse d’un agent dans ce délai.",
-  "Half of the later replies took no longer.":
-    "La moitié des réponses suivantes ont été envoyées dans ce délai.",
   "Handle time": "Durée de traitement",
   "Hangs up after one ring": "Raccroche après une sonnerie",
   "Has left the website": "A quitté le site",
@@ -476,14 +435,9 @@ export const catalogue: Catalogue = {
   "In the file": "Dans le fichier",
   "In the help centre": "Dans le centre d’aide",
   "In three hours": "Dans trois heures",
-  "In time": "Dans les délais",
   Inbox: "Boîte de réception",
-  Incoming: "Entrants",
-  "Incoming also counts calls that reached no queue, short abandons, and conversations without a reply. A voicemail is also among the calls.":
-    "« Entrants » compte aussi les appels qui n’ont atteint aucune file, les abandons rapides et les conversations sans réponse. Un message vocal figure aussi parmi les appels.",
   "Incoming call": "Appel entrant",
   "Incoming call from {0}": "Appel entrant de {0}",
-  "Incoming calls": "Appels entrants",
   Incomplete: "Incomplet",
   "Incomplete transcript": "Transcription incomplète",
   "Incomplete, so its campaigns do not dial": "Incomplète : ses campagnes n’appellent pas",
@@ -508,8 +462,6 @@ export const catalogue: Catalogue = {
   "It is sent in {0}.": "Envoi en {0}.",
   "It keeps its owner, and returns at once if the customer writes.":
     "Elle garde son responsable et revient dès que le client écrit.",
-  "It keeps the page's channel, filters and grouping. All supervisors see it.":
-    "Il garde le canal, les filtres et le regroupement de la page. Tous les superviseurs le voient.",
   "It returned to the queue, because its owner ({0}) was away.":
     "Elle est retournée dans la file, car son responsable ({0}) était absent.",
   "It was opened because a message was not delivered.":
@@ -541,7 +493,6 @@ export const catalogue: Catalogue = {
   "Last e-mail: {0}": "Dernier e-mail : {0}",
   "Last message": "Dernier message",
   "Last name": "Nom de famille",
-  "Last result": "Dernier résultat",
   "Last used": "Dernière utilisation",
   Late: "Retards",
   "Late by {0}": "Retard de {0}",
@@ -611,9 +562,6 @@ export const catalogue: Catalogue = {
   "May send a first SMS to other numbers too":
     "Peut aussi envoyer un premier SMS à d’autres numéros",
   "Mean compliance score": "Score de conformité moyen",
-  "Median first response": "Première réponse (médiane)",
-  "Median next response": "Réponse suivante (médiane)",
-  "Median resolution": "Résolution (médiane)",
   "Mentioned you in a story": "Vous a mentionné dans une story",
   Mentions: "Mentions",
   "Mentions, assignments and missed deadlines appear here.":
@@ -636,7 +584,6 @@ export const catalogue: Catalogue = {
   "Model-scored": "Évalué par un modèle",
   "Monitor {0}": "Superviser {0}",
   Monitoring: "Supervision",
-  Monthly: "Chaque mois",
   "More actions": "Autres actions",
   "More callers are waiting.": "D’autres appelants attendent.",
   "More ways to send": "Autres modes d’envoi",
@@ -645,7 +592,6 @@ export const catalogue: Catalogue = {
   Name: "Nom",
   "Name, number or e-mail address": "Nom, numéro ou adresse e-mail",
   "Near target": "Proche de la limite",
-  "Needed no reply": "Sans réponse nécessaire",
   "Needs a reply": "Attend une réponse",
   "Needs approval": "À approuver",
   "Needs your reply": "Attend votre réponse",
@@ -668,9 +614,7 @@ export const catalogue: Catalogue = {
   "Next attempt": "Prochaine tentative",
   "Next conversation": "Conversation suivante",
   "Next lead of {0}": "Prochain prospect de {0}",
-  "Next response": "Réponse suivante",
   "Next week": "La semaine prochaine",
-  "Next: {0}": "Prochain : {0}",
   "No agent fits": "Aucun agent ne convient",
   "No agent has had this part of the call, so it has no outcome.":
     "Aucun agent n’a traité cette partie de l’appel : elle n’a donc pas de qualification.",
@@ -679,7 +623,6 @@ export const catalogue: Catalogue = {
   "No agent is logged in": "Aucun agent n’est connecté",
   "No answer": "Pas de réponse",
   "No application node is running.": "Aucun nœud applicatif n’est en service.",
-  "No call has ended in this period": "Aucun appel terminé sur cette période",
   "No call-back is due.": "Aucun rappel n’est attendu.",
   "No calls to {0}": "Pas d’appels vers le {0}",
   "No capacity": "Pas de capacité",
@@ -687,7 +630,6 @@ export const catalogue: Catalogue = {
   "No consent": "Sans consentement",
   "No conversation fits the filters": "Aucune conversation ne correspond aux filtres",
   "No conversation has been scored": "Aucune conversation n’a été évaluée",
-  "No conversation has begun in this period": "Aucune conversation commencée sur cette période",
   "No customer": "Aucun client",
   "No emergency calls": "Pas d’appels d’urgence",
   "No evidence": "Aucune preuve",
@@ -712,15 +654,12 @@ export const catalogue: Catalogue = {
   "Nobody has been called": "Personne n’a été appelé",
   "Nobody has been erased": "Aucun effacement n’a eu lieu",
   "Nobody has mentioned you": "Personne ne vous a mentionné",
-  "Nobody has rated a conversation in this period":
-    "Personne n’a noté de conversation sur cette période",
   "Nobody hears you": "Personne ne vous entend",
   "Nobody is late": "Personne n’est en retard",
   "Nobody is waiting": "Personne n’attend",
   None: "Aucun",
   Normal: "Normale",
   "Not answered": "Sans réponse",
-  "Not answered: {0}": "Sans réponse : {0}",
   "Not available": "Indisponible",
   "Not before": "Pas avant",
   "Not chosen": "Non choisi",
@@ -736,8 +675,6 @@ export const catalogue: Catalogue = {
   "Not saved yet": "Pas encore enregistré",
   "Not saved yet, because desk does not respond. This tab keeps the note, and tries again.":
     "Pas encore enregistrée, car desk ne répond pas. Cet onglet conserve la note et réessaie.",
-  "Not sent": "Non envoyé",
-  "Not sent to {0}": "Non envoyé à {0}",
   "Not sent, because a new message has just arrived. Read it, and then send your text again.":
     "Non envoyé, car un nouveau message vient d’arriver. Lisez-le, puis renvoyez votre texte.",
   "Not the same": "Personnes distinctes",
@@ -760,10 +697,7 @@ export const catalogue: Catalogue = {
   "Numbers on the list {0}: {1}.": "Numéros sur la liste {0} : {1}.",
   "Numbers that begin with neither + nor 0": "Les numéros qui ne commencent ni par + ni par 0",
   OK: "OK",
-  Occupancy: "Occupation",
-  "Of these, after a transfer": "Dont après transfert",
   Off: "Arrêt",
-  Offered: "Présentés",
   "Offered to you": "Vous est proposée",
   "Offers and messages appear on the desktop while you are in another window.":
     "Les propositions et les messages s’affichent sur le bureau quand vous êtes dans une autre fenêtre.",
@@ -781,7 +715,6 @@ export const catalogue: Catalogue = {
   "On the block list": "Sur la liste de blocage",
   "On the website": "Sur le site",
   "One has a legal hold.": "L’un fait l’objet d’un gel juridique.",
-  "Only on request": "Sur demande seulement",
   "Only one is a minor.": "Un seul est mineur.",
   "Only the bot": "Bot seul",
   "Only the name is the same.": "Seul le nom est identique.",
@@ -812,7 +745,6 @@ export const catalogue: Catalogue = {
   "Other fields": "Autres champs",
   "Out of date: {0}": "Obsolète : {0}",
   Outbound: "Sortant",
-  "Outbound, answered": "Sortants décrochés",
   Outcome: "Qualification",
   "Outcome of {0}": "Qualification de {0}",
   "Outgoing call": "Appel sortant",
@@ -854,10 +786,6 @@ export const catalogue: Catalogue = {
   "Preview dialling": "Prévisualisation",
   Previous: "Précédent",
   "Previous conversation": "Conversation précédente",
-  "Previous month": "Mois précédent",
-  "Previous period": "Période précédente",
-  "Previous period: {0}": "Période précédente : {0}",
-  "Previous week": "Semaine précédente",
   Priority: "Priorité",
   Privacy: "Confidentialité",
   "Privacy officer": "Délégué à la protection des données",
@@ -876,7 +804,6 @@ export const catalogue: Catalogue = {
   "Queue full": "File pleine",
   Queues: "Files",
   Rating: "Avis",
-  Ratings: "Avis reçus",
   Read: "Lu",
   "Read about this lead, and then call or skip it":
     "Lisez la fiche de ce prospect, puis appelez-le ou passez",
@@ -884,9 +811,6 @@ export const catalogue: Catalogue = {
   Reason: "Motif",
   Receipt: "Justificatif",
   "Recently active": "Activité récente",
-  Recipients: "Destinataires",
-  "Recipients who may no longer read reports: {0}":
-    "Destinataires qui ne peuvent plus lire les rapports : {0}",
   Reconnecting: "Reconnexion",
   Recording: "Enregistrement",
   "Recording notice": "Avis d’enregistrement",
@@ -906,8 +830,6 @@ export const catalogue: Catalogue = {
   "Remove {0} from every conversation?": "Retirer {0} de toutes les conversations ?",
   "Rename {0}": "Renommer {0}",
   Reopen: "Rouvrir",
-  "Reopened: {0}": "Rouvertes : {0}",
-  "Repeat contacts: {0}": "Contacts réitérés : {0}",
   Replace: "Remplacer",
   Replied: "Réponse envoyée",
   "Replies go to {0}, not to the customer.": "Les réponses sont envoyées à {0}, pas au client.",
@@ -917,11 +839,8 @@ export const catalogue: Catalogue = {
   "Report caller": "Signaler l’appelant",
   "Reported by an agent": "Signalé par un agent",
   Reports: "Rapports",
-  "Reports can be sent once an administrator has added an e-mail channel.":
-    "Les rapports pourront être envoyés dès qu’un administrateur aura ajouté un canal e-mail.",
   "Requested by": "Demandé par",
   "Required phrase": "Phrase obligatoire",
-  "Resolution time": "Délai de résolution",
   Resolve: "Résoudre",
   "Resolve by": "À résoudre avant",
   "Resolve {0}": "Résoudre {0}",
@@ -935,7 +854,6 @@ export const catalogue: Catalogue = {
   "Respond {0}": "Répondre {0}",
   "Response time": "Délai de réponse",
   Result: "Résultat",
-  Results: "Résultats",
   Resume: "Reprendre",
   "Resume recording": "Reprendre l’enregistrement",
   "Resume transcript": "Reprendre la transcription",
@@ -955,7 +873,6 @@ export const catalogue: Catalogue = {
   Running: "En marche",
   "SMS segments: {0}": "Segments SMS : {0}",
   Said: "Dit",
-  Satisfaction: "Satisfaction",
   Save: "Enregistrer",
   "Save as a draft, which is tested and published under Bot":
     "Enregistrer comme brouillon, à tester et à publier dans Bot",
@@ -963,18 +880,15 @@ export const catalogue: Catalogue = {
   "Save note": "Enregistrer la note",
   "Save one to change its vocabulary, triggers and phrases.":
     "Enregistrez-en un pour modifier son vocabulaire, ses déclencheurs et ses phrases.",
-  "Save report": "Enregistrer le rapport",
   "Saved replies": "Réponses types",
   "Saved replies and articles": "Réponses types et articles",
   "Saved reply": "Réponse type",
-  "Saved reports": "Rapports enregistrés",
   "Saved views": "Vues enregistrées",
   "Saved.": "Enregistré.",
   Saving: "Enregistrement…",
   "Scan this with the app, and enter the code that it shows.":
     "Scannez ceci avec l’application, puis saisissez le code qu’elle affiche.",
   Scopes: "Autorisations",
-  Score: "Score",
   "Score again": "Réévaluer",
   "Score by rules alone": "Évaluer avec les règles seules",
   Scorecard: "Grille d’évaluation",
@@ -1007,22 +921,18 @@ export const catalogue: Catalogue = {
   "Send and resolve": "Envoyer et résoudre",
   "Send and snooze": "Envoyer et reporter",
   "Send and wait for the customer": "Envoyer et attendre le client",
-  "Send by e-mail": "Envoyer par e-mail",
   "Send each new user a login link, unless you use single sign-on.":
     "Envoyez un lien de connexion à chaque nouvel utilisateur, sauf si vous utilisez l’authentification unique.",
   "Send me a link": "M’envoyer un lien",
   "Send me an e-mail if they stay unread for ten minutes.":
     "M’envoyer un e-mail si elles restent non lues dix minutes.",
-  "Send now": "Envoyer maintenant",
   "Send this link to the user. It works once, within a day.":
     "Envoyez ce lien à l’utilisateur. Il est valable une fois, pendant un jour.",
   Sender: "Expéditeur",
   Sending: "Envoi en cours",
-  "Sending to {0}": "Envoi à {0}",
   Sent: "Envoyé",
   "Sent through": "Envoyé via",
   "Sent to voicemail": "Renvoyé vers la messagerie vocale",
-  "Sent to {0}": "Envoyé à {0}",
   "Separate several with commas.": "Séparez les valeurs par des virgules.",
   "Service level": "Niveau de service",
   "Service level of all calls": "Niveau de service de tous les appels",
@@ -1033,14 +943,11 @@ export const catalogue: Catalogue = {
   Settings: "Paramètres",
   "Several answers fitted, so the bot handed over.":
     "Plusieurs réponses convenaient : le bot a passé la main.",
-  "Share of all calls": "Part de tous les appels",
   "Share with everybody": "Partager avec tous",
   "Shared link": "Lien partagé",
   Sheet: "Feuille",
   Shift: "Vacation",
   Shifts: "Vacations",
-  "Short abandons": "Abandons rapides",
-  "Short abandons, not counted: {0}": "Abandons rapides, non comptés : {0}",
   "Show as text": "Afficher en texte brut",
   "Show more": "Afficher plus",
   "Show quoted text": "Afficher le texte cité",
@@ -1053,7 +960,6 @@ export const catalogue: Catalogue = {
   Skills: "Compétences",
   "Skills, with levels from 1 to 100": "Compétences, avec des niveaux de 1 à 100",
   Skip: "Passer",
-  "Skipped after a restore": "Ignoré après une restauration",
   "Slowed down": "Ralentie",
   Snooze: "Reporter",
   Snoozed: "Reportées",
@@ -1063,7 +969,6 @@ export const catalogue: Catalogue = {
     "Certains appels ne sont pas encore indexés. Relancez la recherche dans un instant.",
   "Somebody else has changed this. Open it again.":
     "Quelqu’un d’autre a modifié cet élément. Rouvrez-le.",
-  "Sort by": "Trier par",
   Spam: "Spam",
   Speaker: "Haut-parleur",
   Speaking: "Parle",
@@ -1074,7 +979,6 @@ export const catalogue: Catalogue = {
   Status: "Statut",
   "Status of {0}": "Statut de {0}",
   "Still away. Due at {0}.": "Toujours absent. Attendu à {0}.",
-  "Still waiting": "Toujours en attente",
   Stop: "Arrêter",
   "Stop monitoring": "Arrêter la supervision",
   Stopped: "Arrêtée",
@@ -1160,10 +1064,6 @@ export const catalogue: Catalogue = {
     "Les caractères de ce fichier sont ambigus. Choisissez l’encodage de sa langue.",
   "The login was refused. The log of desk says why.":
     "La connexion a été refusée. Le journal de desk en indique la raison.",
-  "The mean time for which an answered conversation was open with an agent.":
-    "Durée moyenne pendant laquelle une conversation ayant reçu une réponse est restée ouverte chez un agent.",
-  "The mean time of talk, hold and wrap-up of an answered call.":
-    "Durée moyenne de communication, de mise en attente et de post-appel d’un appel répondu.",
   "The menu {0} does not exist, or does not belong to the centre's tenant.":
     "Le menu {0} n’existe pas, ou n’appartient pas au locataire du centre.",
   "The microphone does not start. Close other programs that use it.":
@@ -1187,17 +1087,6 @@ export const catalogue: Catalogue = {
     "L’index de recherche n’est pas encore complet : des résultats peuvent manquer.",
   "The sender may be forged: this e-mail has failed its domain's check (DMARC).":
     "L’expéditeur est peut-être usurpé : cet e-mail a échoué au contrôle de son domaine (DMARC).",
-  "The share of first contacts that an agent answered, and after which the customer did not call or write again within 7 days. A contact is a first one if there was none in the 7 days before. The figure is final 7 days after the period.":
-    "La part des premiers contacts traités après lesquels le client n’a ni rappelé ni réécrit dans les 7 jours. Un contact est le premier s’il n’y en a pas eu dans les 7 jours précédents. Le chiffre est définitif 7 jours après la période.",
-  "The share of ratings that are 4 or 5 out of 5.": "Part des avis de 4 ou 5 sur 5.",
-  "The share of the agents' available and busy time in which they were busy, on any channel.":
-    "Part du temps disponible et occupé des agents pendant laquelle ils étaient occupés, tous canaux confondus.",
-  "The share of the same conversations in which a web visitor left without a reply or an address.":
-    "Part de ces mêmes conversations où un visiteur du site est parti sans réponse et sans laisser d’adresse.",
-  "The share of the same waits in which the caller hung up.":
-    "La part de ces mêmes attentes pendant lesquelles l’appelant a raccroché.",
-  "The share of the waits in a queue that were answered within the target. Call-backs and short abandons, which are hang-ups within 5 seconds, do not count.":
-    "La part des attentes en file décrochées dans le délai cible. Les rappels et les abandons rapides, raccrochés en 5 secondes, ne comptent pas.",
   "The sheet has hidden rows or columns. Choose whether to import them.":
     "La feuille contient des lignes ou des colonnes masquées. Choisissez de les importer ou non.",
   "The six digits in your authenticator app.":
@@ -1271,7 +1160,6 @@ export const catalogue: Catalogue = {
   Time: "Heure",
   "Time zone": "Fuseau horaire",
   Timeline: "Chronologie",
-  "Times: median / 90th percentile": "Durées : médiane / 90e centile",
   Title: "Titre",
   To: "À",
   "To (recipients)": "À",
@@ -1283,13 +1171,10 @@ export const catalogue: Catalogue = {
   Tomorrow: "Demain",
   "Too many attempts": "Trop de tentatives",
   "Too many calls": "Trop d’appels",
-  Total: "Total",
   Transcript: "Transcription",
   "Transcript pending": "Transcription en attente",
   Transfer: "Transférer",
   "Transferred by {0}": "Transférée par {0}",
-  Transfers: "Transferts",
-  "Transfers: {0}": "Transferts : {0}",
   Translate: "Traduire",
   "Translate {0}": "Traduire {0}",
   "Try again": "Réessayer",
@@ -1331,7 +1216,6 @@ export const catalogue: Catalogue = {
   Visitor: "Visiteur",
   "Visitor {0}": "Visiteur {0}",
   Voicemail: "Messagerie vocale",
-  "Voicemail in opening hours": "Message vocal pendant les horaires",
   Wait: "Attente",
   "Wait for the customer": "Attendre le client",
   Waited: "Temps d’attente",
@@ -1345,18 +1229,13 @@ export const catalogue: Catalogue = {
   "Waiting for the customer": "En attente du client",
   "Waiting for {0}": "En attente : {0}",
   "Waiting in your queues": "En attente dans vos files",
-  Waits: "Attentes",
-  "Waits in a queue": "Attentes en file",
-  "Warm transfer": "Transfert accompagné",
   Warning: "Avertissement",
   "Was asked to press a key": "Invité à appuyer sur une touche",
   "Was due {0}": "Échu {0}",
   "Web address of the header's file": "Adresse web du fichier d’en-tête",
   Webhook: "Webhook",
   "Week of {0}": "Semaine du {0}",
-  Weekly: "Chaque semaine",
   Weight: "Poids",
-  "What these figures mean": "Que signifient ces chiffres",
   "What to do": "Que faire",
   "When it is sent": "À l’envoi",
   "When you send: {0}": "À l’envoi : {0}",
@@ -1378,7 +1257,6 @@ export const catalogue: Catalogue = {
   "Write to the customer": "Écrire au client",
   Writing: "En rédaction",
   "Written in {0}": "Rédigé en {0}",
-  Yesterday: "Hier",
   You: "Vous",
   "You are in no queue. Ask your administrator.":
     "Vous n’êtes dans aucune file. Contactez votre administrateur.",
@@ -1415,7 +1293,6 @@ export const catalogue: Catalogue = {
   "Your signature": "Votre signature",
   "Your status becomes Available.": "Votre statut passera à Disponible.",
   "{0} (not connected)": "{0} (non connecté)",
-  "{0} answered": "Répondus : {0}",
   "{0} answered after {1} and talked for {2}.": "{0} a décroché après {1} et a parlé pendant {2}.",
   "{0} answers": "{0} {0, plural, one {réponse} many {réponses} other {réponses}}",
   "{0} approved: {1}": "{0} a approuvé : {1}",
@@ -1433,7 +1310,6 @@ export const catalogue: Catalogue = {
   "{0} forwarded it as #{1}.": "{0} l’a fait suivre dans #{1}.",
   "{0} gets a login link that works for three days.":
     "{0} reçoit un lien de connexion valable trois jours.",
-  "{0} got a reply": "{0} avec réponse",
   "{0} has joined the call. The caller hears you both.":
     "{0} a rejoint l’appel. L’appelant vous entend tous les deux.",
   "{0} is away, so the customer may have to wait.":
@@ -1484,7 +1360,6 @@ export const catalogue: Catalogue = {
     "{0} l’a reportée jusqu’à la résolution du dossier #{1}.",
   "{0} snoozed it until {1}.": "{0} l’a reportée jusqu’à : {1}.",
   "{0} stops working at once.": "{0} cesse aussitôt de fonctionner.",
-  "{0} to answer": "{0} pour décrocher",
   "{0} took over the call.": "{0} a repris l’appel.",
   "{0} took over {1}.": "{0} a pris la main sur {1}.",
   "{0} took the call over from {1} and talked for {2}.":

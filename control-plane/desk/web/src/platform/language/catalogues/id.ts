@@ -4,11 +4,8 @@ import type { Catalogue } from "../messages";
 export const catalogue: Catalogue = {
   "30 days": "30 hari",
   "7 days": "7 hari",
-  "90% within {0}": "90% dalam {0}",
   "A call was connected late. For five minutes, each call has a free agent.":
     "Ada panggilan yang terlambat tersambung. Selama lima menit, tiap panggilan mendapat agen yang tersedia.",
-  "A caller who is transferred to a queue waits again, but not after a warm transfer. The service level and the abandon rate count waits.":
-    "Penelepon yang ditransfer ke antrean menunggu lagi, kecuali pada transfer dengan konsultasi. Tingkat layanan dan rasio ditinggalkan menghitung jumlah antre.",
   "A campaign calls a list of leads, within their hours and for your agents.":
     "Kampanye menelepon daftar prospek untuk agen Anda, pada jam yang diizinkan.",
   "A cap or a trunk's limit is reached.": "Batas pemakaian atau batas trunk telah tercapai.",
@@ -42,7 +39,6 @@ export const catalogue: Catalogue = {
     "Transfer tidak dapat menghubungi ekstensi {0}. Gunakan konsultasi.",
   "API token": "Token API",
   "API tokens": "Token API",
-  "Abandon rate": "Rasio ditinggalkan",
   Abandoned: "Ditinggalkan",
   About: "Perihal",
   "About a product": "Tentang produk",
@@ -78,10 +74,6 @@ export const catalogue: Catalogue = {
   All: "Semua",
   "All agents": "Semua agen",
   "All channels": "Semua saluran",
-  "All conversations": "Semua percakapan",
-  "All e-mail": "Semua email",
-  "All hours": "Semua jam",
-  "All labels": "Semua label",
   "All open": "Semua terbuka",
   "All queues": "Semua antrean",
   "All three": "Ketiganya",
@@ -104,9 +96,7 @@ export const catalogue: Catalogue = {
   "Another language…": "Bahasa lain…",
   "Another participant": "Peserta lain",
   Answer: "Jawab",
-  "Answer time": "Waktu jawab",
   Answered: "Terjawab",
-  "Answered after a transfer": "Dijawab setelah transfer",
   "Answering machine": "Mesin penjawab",
   "Answering waiting callers and calling numbers need the agent role.":
     "Menjawab penelepon yang menunggu dan menelepon nomor memerlukan peran agen.",
@@ -160,7 +150,6 @@ export const catalogue: Catalogue = {
     "Kedua tab memakai satu mikrofon. Gunakan headphone agar tidak terdengar gema.",
   Browser: "Browser",
   "Bulk actions": "Tindakan massal",
-  "Business hours": "Jam kerja",
   Busy: "Sibuk",
   "CSV or Excel file": "File CSV atau Excel",
   Call: "Panggilan",
@@ -195,8 +184,6 @@ export const catalogue: Catalogue = {
   "Calls do not ring while you have an open e-mail.":
     "Panggilan tidak berdering selama ada email yang terbuka.",
   "Calls go on without it.": "Panggilan tetap berjalan tanpanya.",
-  "Calls of agents, call-backs and campaigns that the customer answered.":
-    "Panggilan agen, panggilan balik, dan kampanye yang dijawab pelanggan.",
   "Calls off": "Panggilan nonaktif",
   "Calls on": "Panggilan aktif",
   "Calls per minute for now: {0}. Leads lose no attempt.":
@@ -228,8 +215,6 @@ export const catalogue: Catalogue = {
   Check: "Pemeriksaan",
   "Check again": "Periksa lagi",
   "Choose Available to get offers again.": "Pilih Tersedia untuk menerima tawaran lagi.",
-  "Choose a channel and filters under Reports, and click Save report.":
-    "Pilih saluran dan filter di Laporan, lalu klik Simpan laporan.",
   "Choose a conversation": "Pilih percakapan",
   "Choose a queue or a colleague.": "Pilih antrean atau rekan.",
   "Choose a time in the future.": "Pilih waktu yang akan datang.",
@@ -242,7 +227,6 @@ export const catalogue: Catalogue = {
   Column: "Kolom",
   "Column {0}": "Kolom {0}",
   Columns: "Kolom",
-  Comment: "Komentar",
   "Comment for the agent": "Komentar untuk agen",
   Comments: "Komentar",
   Company: "Perusahaan",
@@ -273,14 +257,9 @@ export const catalogue: Catalogue = {
   Continues: "Lanjutan dari",
   Conversation: "Percakapan",
   Conversations: "Percakapan",
-  "Conversations that began to wait for a person, each counted once.":
-    "Percakapan yang mulai menunggu agen, masing-masing dihitung sekali.",
-  "Conversations that were last resolved in this period.":
-    "Percakapan yang terakhir diselesaikan pada periode ini.",
   Copied: "Disalin",
   Copy: "Salin",
   "Copy it now. It is not shown again.": "Salin sekarang. Ini tidak akan ditampilkan lagi.",
-  "Counted hours": "Jam yang dihitung",
   Country: "Negara",
   "Country calling code": "Kode telepon negara",
   "Country of national numbers": "Negara untuk nomor nasional",
@@ -290,16 +269,13 @@ export const catalogue: Catalogue = {
   "Current password": "Kata sandi saat ini",
   Customer: "Pelanggan",
   "Customer and details": "Pelanggan dan detail",
-  Daily: "Harian",
   Dark: "Gelap",
   "Date and time": "Tanggal dan waktu",
   Day: "Hari",
   Deadline: "Tenggat",
   "Decide for each number": "Tentukan per nomor",
   Decline: "Tolak",
-  "Declined or withdrawn": "Ditolak atau ditarik",
   Delete: "Hapus",
-  "Delete the report {0} for all supervisors?": "Hapus laporan {0} untuk semua supervisor?",
   "Delete the view {0}? Its conversations stay.": "Hapus tampilan {0}? Percakapannya tetap ada.",
   "Delete this note": "Hapus catatan ini",
   Deleted: "Dihapus",
@@ -340,8 +316,6 @@ export const catalogue: Catalogue = {
   "E-mail addresses": "Alamat email",
   "E-mails": "Email",
   "E-mails at a time": "Email sekaligus",
-  "Each call is in one row. A transferred call counts where it was first answered.":
-    "Setiap panggilan ada di satu baris. Panggilan yang ditransfer dihitung di tempat pertama kali dijawab.",
   "Each caller becomes a contact. You can also import them.":
     "Tiap penelepon menjadi kontak. Anda juga dapat mengimpornya.",
   "Each row needs a name and an e-mail address. Write skills like billing:80; lang.de.":
@@ -381,8 +355,6 @@ export const catalogue: Catalogue = {
   Erase: "Hapus permanen",
   Erasures: "Penghapusan permanen",
   Error: "Kesalahan",
-  "Every call once, also after hours and if it ended in the menu.":
-    "Setiap panggilan dihitung sekali, juga di luar jam kerja dan jika berakhir di menu.",
   Evidence: "Bukti",
   Expires: "Kedaluwarsa",
   Export: "Ekspor",
@@ -398,12 +370,8 @@ export const catalogue: Catalogue = {
   Finished: "Rampung",
   "First name": "Nama depan",
   "First numbers": "Nomor-nomor pertama",
-  "First response": "Respons pertama",
-  "First responses in time, as a share of those that were answered, abandoned or overdue.":
-    "Persentase respons pertama yang tepat waktu, dari yang terjawab, ditinggalkan, atau lewat tenggat.",
   "First values": "Nilai-nilai pertama",
   "First version": "Versi pertama",
-  "First-contact resolution": "Penyelesaian pada kontak pertama",
   Flow: "Alur",
   Flows: "Alur",
   "Follow-up": "Lanjutan",
@@ -416,7 +384,6 @@ export const catalogue: Catalogue = {
   "Forgot your password?": "Lupa kata sandi?",
   Form: "Formulir",
   Formatting: "Pemformatan",
-  "Former recipient": "Mantan penerima",
   Forward: "Teruskan",
   "Forward this message": "Teruskan pesan ini",
   Forwarded: "Diteruskan",
@@ -429,14 +396,7 @@ export const catalogue: Catalogue = {
   "Go back": "Kembali",
   "Goals, teams and leave": "Sasaran, tim, dan cuti",
   Greeting: "Salam pembuka",
-  "Group by": "Kelompokkan per",
   Guest: "Tamu",
-  "Half of the conversations took no longer to resolve, without the time spent waiting for the customer.":
-    "Separuh percakapan diselesaikan paling lama dalam waktu ini, di luar waktu menunggu pelanggan.",
-  "Half of the customers waited no longer for a person's first reply.":
-    "Separuh pelanggan menunggu balasan pertama agen paling lama selama ini.",
-  "Half of the later replies took no longer.":
-    "Separuh balasan berikutnya dikirim paling lama dalam waktu ini.",
   "Handle time": "Waktu penanganan",
   "Hangs up after one ring": "Menutup setelah satu dering",
   "Has left the website": "Telah meninggalkan situs web",
@@ -472,14 +432,9 @@ export const catalogue: Catalogue = {
   "In the file": "Di file",
   "In the help centre": "Di pusat bantuan",
   "In three hours": "Tiga jam lagi",
-  "In time": "Tepat waktu",
   Inbox: "Kotak masuk",
-  Incoming: "Masuk",
-  "Incoming also counts calls that reached no queue, short abandons, and conversations without a reply. A voicemail is also among the calls.":
-    "“Masuk” juga menghitung panggilan yang tidak mencapai antrean, panggilan yang cepat ditinggalkan, dan percakapan tanpa balasan. Pesan suara juga termasuk dalam panggilan.",
   "Incoming call": "Panggilan masuk",
   "Incoming call from {0}": "Panggilan masuk dari {0}",
-  "Incoming calls": "Panggilan masuk",
   Incomplete: "Tidak lengkap",
   "Incomplete transcript": "Transkrip tidak lengkap",
   "Incomplete, so its campaigns do not dial": "Tidak lengkap, sehingga kampanyenya tidak menelepon",
@@ -503,8 +458,6 @@ export const catalogue: Catalogue = {
   "It is sent in {0}.": "Dikirim dalam bahasa {0}.",
   "It keeps its owner, and returns at once if the customer writes.":
     "Pemiliknya tetap, dan percakapan langsung kembali jika pelanggan mengirim pesan.",
-  "It keeps the page's channel, filters and grouping. All supervisors see it.":
-    "Saluran, filter, dan pengelompokan halaman ini ikut disimpan. Semua supervisor dapat melihatnya.",
   "It returned to the queue, because its owner ({0}) was away.":
     "Kembali ke antrean karena pemiliknya ({0}) tidak di tempat.",
   "It was opened because a message was not delivered.":
@@ -535,7 +488,6 @@ export const catalogue: Catalogue = {
   "Last e-mail: {0}": "Email terakhir: {0}",
   "Last message": "Pesan terakhir",
   "Last name": "Nama belakang",
-  "Last result": "Hasil terakhir",
   "Last used": "Terakhir dipakai",
   Late: "Terlambat",
   "Late by {0}": "Terlambat {0}",
@@ -603,9 +555,6 @@ export const catalogue: Catalogue = {
   "May see the data of minors": "Boleh melihat data anak di bawah umur",
   "May send a first SMS to other numbers too": "Boleh mengirim SMS pertama ke nomor lain juga",
   "Mean compliance score": "Rata-rata skor kepatuhan",
-  "Median first response": "Median respons pertama",
-  "Median next response": "Median respons berikutnya",
-  "Median resolution": "Median penyelesaian",
   "Mentioned you in a story": "Menyebut Anda dalam cerita",
   Mentions: "Sebutan",
   "Mentions, assignments and missed deadlines appear here.":
@@ -628,7 +577,6 @@ export const catalogue: Catalogue = {
   "Model-scored": "Dinilai model",
   "Monitor {0}": "Pantau {0}",
   Monitoring: "Pemantauan",
-  Monthly: "Bulanan",
   "More actions": "Tindakan lainnya",
   "More callers are waiting.": "Masih ada penelepon yang menunggu.",
   "More ways to send": "Cara kirim lainnya",
@@ -637,7 +585,6 @@ export const catalogue: Catalogue = {
   Name: "Nama",
   "Name, number or e-mail address": "Nama, nomor, atau alamat email",
   "Near target": "Mendekati batas",
-  "Needed no reply": "Tidak perlu balasan",
   "Needs a reply": "Perlu balasan",
   "Needs approval": "Perlu persetujuan",
   "Needs your reply": "Perlu balasan Anda",
@@ -660,9 +607,7 @@ export const catalogue: Catalogue = {
   "Next attempt": "Percobaan berikutnya",
   "Next conversation": "Percakapan berikutnya",
   "Next lead of {0}": "Prospek berikutnya dari {0}",
-  "Next response": "Respons berikutnya",
   "Next week": "Minggu depan",
-  "Next: {0}": "Berikutnya: {0}",
   "No agent fits": "Tidak ada agen yang cocok",
   "No agent has had this part of the call, so it has no outcome.":
     "Bagian panggilan ini tidak ditangani agen, sehingga tidak memiliki disposisi.",
@@ -671,7 +616,6 @@ export const catalogue: Catalogue = {
   "No agent is logged in": "Tidak ada agen yang masuk",
   "No answer": "Tidak ada jawaban",
   "No application node is running.": "Tidak ada node aplikasi yang berjalan.",
-  "No call has ended in this period": "Tidak ada panggilan yang berakhir pada periode ini",
   "No call-back is due.": "Tidak perlu panggilan balik.",
   "No calls to {0}": "Tidak dapat menelepon {0}",
   "No capacity": "Kapasitas penuh",
@@ -679,7 +623,6 @@ export const catalogue: Catalogue = {
   "No consent": "Tanpa persetujuan",
   "No conversation fits the filters": "Tidak ada percakapan yang cocok dengan filter",
   "No conversation has been scored": "Belum ada percakapan yang diberi skor",
-  "No conversation has begun in this period": "Tidak ada percakapan yang dimulai pada periode ini",
   "No customer": "Tidak ada pelanggan",
   "No emergency calls": "Tanpa panggilan darurat",
   "No evidence": "Tanpa bukti",
@@ -704,15 +647,12 @@ export const catalogue: Catalogue = {
   "Nobody has been called": "Belum ada yang ditelepon",
   "Nobody has been erased": "Belum ada yang dihapus permanen",
   "Nobody has mentioned you": "Belum ada yang menyebut Anda",
-  "Nobody has rated a conversation in this period":
-    "Tidak ada yang menilai percakapan pada periode ini",
   "Nobody hears you": "Tidak ada yang mendengar Anda",
   "Nobody is late": "Tidak ada yang terlambat",
   "Nobody is waiting": "Tidak ada yang menunggu",
   None: "Tidak ada",
   Normal: "Normal",
   "Not answered": "Tidak dijawab",
-  "Not answered: {0}": "Tidak dijawab: {0}",
   "Not available": "Tidak tersedia",
   "Not before": "Paling awal",
   "Not chosen": "Belum dipilih",
@@ -728,8 +668,6 @@ export const catalogue: Catalogue = {
   "Not saved yet": "Belum disimpan",
   "Not saved yet, because desk does not respond. This tab keeps the note, and tries again.":
     "Belum disimpan karena desk tidak merespons. Tab ini menyimpan catatannya dan akan mencoba lagi.",
-  "Not sent": "Tidak terkirim",
-  "Not sent to {0}": "Tidak terkirim ke {0}",
   "Not sent, because a new message has just arrived. Read it, and then send your text again.":
     "Tidak dikirim karena ada pesan baru masuk. Baca dahulu, lalu kirim ulang teks Anda.",
   "Not the same": "Bukan orang yang sama",
@@ -752,10 +690,7 @@ export const catalogue: Catalogue = {
   "Numbers on the list {0}: {1}.": "Nomor dalam daftar {0}: {1}.",
   "Numbers that begin with neither + nor 0": "Nomor yang tidak diawali + maupun 0",
   OK: "OK",
-  Occupancy: "Okupansi",
-  "Of these, after a transfer": "Di antaranya setelah transfer",
   Off: "Nonaktif",
-  Offered: "Ditawarkan",
   "Offered to you": "Ditawarkan kepada Anda",
   "Offers and messages appear on the desktop while you are in another window.":
     "Tawaran dan pesan muncul di desktop saat Anda berada di jendela lain.",
@@ -773,7 +708,6 @@ export const catalogue: Catalogue = {
   "On the block list": "Dalam daftar blokir",
   "On the website": "Di situs web",
   "One has a legal hold.": "Salah satunya dalam retensi hukum.",
-  "Only on request": "Hanya saat diminta",
   "Only one is a minor.": "Hanya satu yang di bawah umur.",
   "Only the bot": "Hanya bot",
   "Only the name is the same.": "Hanya namanya yang sama.",
@@ -805,7 +739,6 @@ export const catalogue: Catalogue = {
   "Other fields": "Bidang lainnya",
   "Out of date: {0}": "Usang: {0}",
   Outbound: "Panggilan keluar",
-  "Outbound, answered": "Keluar, terjawab",
   Outcome: "Disposisi",
   "Outcome of {0}": "Disposisi dari {0}",
   "Outgoing call": "Panggilan keluar",
@@ -845,10 +778,6 @@ export const catalogue: Catalogue = {
   "Preview dialling": "Panggilan pratinjau",
   Previous: "Sebelumnya",
   "Previous conversation": "Percakapan sebelumnya",
-  "Previous month": "Bulan sebelumnya",
-  "Previous period": "Periode sebelumnya",
-  "Previous period: {0}": "Periode sebelumnya: {0}",
-  "Previous week": "Minggu sebelumnya",
   Priority: "Prioritas",
   Privacy: "Privasi",
   "Privacy officer": "Petugas privasi",
@@ -867,7 +796,6 @@ export const catalogue: Catalogue = {
   "Queue full": "Antrean penuh",
   Queues: "Antrean",
   Rating: "Penilaian",
-  Ratings: "Penilaian",
   Read: "Dibaca",
   "Read about this lead, and then call or skip it":
     "Baca info prospek ini, lalu panggil atau lewati",
@@ -875,9 +803,6 @@ export const catalogue: Catalogue = {
   Reason: "Alasan",
   Receipt: "Tanda terima",
   "Recently active": "Baru-baru ini aktif",
-  Recipients: "Penerima",
-  "Recipients who may no longer read reports: {0}":
-    "Penerima yang tidak lagi boleh membaca laporan: {0}",
   Reconnecting: "Menyambung ulang",
   Recording: "Rekaman",
   "Recording notice": "Pemberitahuan perekaman",
@@ -897,8 +822,6 @@ export const catalogue: Catalogue = {
   "Remove {0} from every conversation?": "Hapus {0} dari semua percakapan?",
   "Rename {0}": "Ganti nama {0}",
   Reopen: "Buka kembali",
-  "Reopened: {0}": "Dibuka kembali: {0}",
-  "Repeat contacts: {0}": "Kontak berulang: {0}",
   Replace: "Ganti",
   Replied: "Dibalas",
   "Replies go to {0}, not to the customer.": "Balasan dikirim ke {0}, bukan ke pelanggan.",
@@ -908,11 +831,8 @@ export const catalogue: Catalogue = {
   "Report caller": "Laporkan penelepon",
   "Reported by an agent": "Dilaporkan oleh agen",
   Reports: "Laporan",
-  "Reports can be sent once an administrator has added an e-mail channel.":
-    "Laporan dapat dikirim setelah administrator menambahkan saluran email.",
   "Requested by": "Diminta oleh",
   "Required phrase": "Frasa wajib",
-  "Resolution time": "Waktu penyelesaian",
   Resolve: "Selesaikan",
   "Resolve by": "Tenggat penyelesaian",
   "Resolve {0}": "Selesaikan {0}",
@@ -926,7 +846,6 @@ export const catalogue: Catalogue = {
   "Respond {0}": "Tanggapi {0}",
   "Response time": "Waktu respons",
   Result: "Hasil",
-  Results: "Hasil",
   Resume: "Lanjutkan",
   "Resume recording": "Lanjutkan perekaman",
   "Resume transcript": "Lanjutkan transkrip",
@@ -946,7 +865,6 @@ export const catalogue: Catalogue = {
   Running: "Berjalan",
   "SMS segments: {0}": "Segmen SMS: {0}",
   Said: "Diucapkan",
-  Satisfaction: "Kepuasan",
   Save: "Simpan",
   "Save as a draft, which is tested and published under Bot":
     "Simpan sebagai draf, yang diuji dan diterbitkan di Bot",
@@ -954,18 +872,15 @@ export const catalogue: Catalogue = {
   "Save note": "Simpan catatan",
   "Save one to change its vocabulary, triggers and phrases.":
     "Simpan salah satu untuk mengubah kosakata, pemicu, dan frasanya.",
-  "Save report": "Simpan laporan",
   "Saved replies": "Balasan tersimpan",
   "Saved replies and articles": "Balasan tersimpan dan artikel",
   "Saved reply": "Balasan tersimpan",
-  "Saved reports": "Laporan tersimpan",
   "Saved views": "Tampilan tersimpan",
   "Saved.": "Tersimpan.",
   Saving: "Menyimpan",
   "Scan this with the app, and enter the code that it shows.":
     "Pindai ini dengan aplikasi, lalu masukkan kode yang ditampilkan.",
   Scopes: "Cakupan",
-  Score: "Skor",
   "Score again": "Hitung ulang skor",
   "Score by rules alone": "Skor dari aturan saja",
   Scorecard: "Kartu skor",
@@ -998,22 +913,18 @@ export const catalogue: Catalogue = {
   "Send and resolve": "Kirim dan selesaikan",
   "Send and snooze": "Kirim dan tunda",
   "Send and wait for the customer": "Kirim dan tunggu pelanggan",
-  "Send by e-mail": "Kirim lewat email",
   "Send each new user a login link, unless you use single sign-on.":
     "Kirim tautan masuk ke tiap pengguna baru, kecuali Anda memakai SSO.",
   "Send me a link": "Kirimi saya tautan",
   "Send me an e-mail if they stay unread for ten minutes.":
     "Kirimi saya email jika belum dibaca selama sepuluh menit.",
-  "Send now": "Kirim sekarang",
   "Send this link to the user. It works once, within a day.":
     "Kirim tautan ini kepada pengguna. Tautan berlaku sekali, selama sehari.",
   Sender: "Pengirim",
   Sending: "Mengirim",
-  "Sending to {0}": "Mengirim ke {0}",
   Sent: "Terkirim",
   "Sent through": "Dikirim melalui",
   "Sent to voicemail": "Dialihkan ke pesan suara",
-  "Sent to {0}": "Terkirim ke {0}",
   "Separate several with commas.": "Pisahkan dengan koma jika lebih dari satu.",
   "Service level": "Tingkat layanan",
   "Service level of all calls": "Tingkat layanan semua panggilan",
@@ -1024,14 +935,11 @@ export const catalogue: Catalogue = {
   Settings: "Pengaturan",
   "Several answers fitted, so the bot handed over.":
     "Beberapa jawaban cocok, sehingga bot menyerahkannya ke agen.",
-  "Share of all calls": "Porsi dari semua panggilan",
   "Share with everybody": "Bagikan dengan semua orang",
   "Shared link": "Tautan yang dibagikan",
   Sheet: "Lembar",
   Shift: "Shift",
   Shifts: "Shift",
-  "Short abandons": "Cepat ditinggalkan",
-  "Short abandons, not counted: {0}": "Cepat ditinggalkan, tidak dihitung: {0}",
   "Show as text": "Tampilkan sebagai teks",
   "Show more": "Tampilkan lainnya",
   "Show quoted text": "Tampilkan kutipan",
@@ -1044,7 +952,6 @@ export const catalogue: Catalogue = {
   Skills: "Keahlian",
   "Skills, with levels from 1 to 100": "Keahlian, dengan tingkat 1 sampai 100",
   Skip: "Lewati",
-  "Skipped after a restore": "Dilewati setelah pemulihan",
   "Slowed down": "Diperlambat",
   Snooze: "Tunda",
   Snoozed: "Ditunda",
@@ -1053,7 +960,6 @@ export const catalogue: Catalogue = {
   "Some calls are not indexed yet. Search again in a moment.":
     "Sebagian panggilan belum diindeks. Cari lagi sebentar lagi.",
   "Somebody else has changed this. Open it again.": "Orang lain telah mengubah ini. Buka kembali.",
-  "Sort by": "Urutkan menurut",
   Spam: "Spam",
   Speaker: "Speaker",
   Speaking: "Berbicara",
@@ -1064,7 +970,6 @@ export const catalogue: Catalogue = {
   Status: "Status",
   "Status of {0}": "Status {0}",
   "Still away. Due at {0}.": "Masih tidak di tempat. Seharusnya hadir pada {0}.",
-  "Still waiting": "Masih menunggu",
   Stop: "Hentikan",
   "Stop monitoring": "Berhenti memantau",
   Stopped: "Dihentikan",
@@ -1149,10 +1054,6 @@ export const catalogue: Catalogue = {
   "The letters of this file are unclear. Choose the encoding of its language.":
     "Huruf dalam file ini tidak jelas. Pilih pengodean yang sesuai bahasanya.",
   "The login was refused. The log of desk says why.": "Login ditolak. Alasannya ada di log desk.",
-  "The mean time for which an answered conversation was open with an agent.":
-    "Rata-rata lamanya percakapan terjawab terbuka pada agen.",
-  "The mean time of talk, hold and wrap-up of an answered call.":
-    "Rata-rata waktu bicara, tahan, dan wrap-up pada panggilan terjawab.",
   "The menu {0} does not exist, or does not belong to the centre's tenant.":
     "Menu {0} tidak ada, atau bukan milik tenant pusat kontak ini.",
   "The microphone does not start. Close other programs that use it.":
@@ -1175,18 +1076,6 @@ export const catalogue: Catalogue = {
     "Indeks pencarian belum lengkap, jadi sebagian hasil mungkin tidak muncul.",
   "The sender may be forged: this e-mail has failed its domain's check (DMARC).":
     "Pengirim mungkin dipalsukan: email ini gagal dalam pemeriksaan domainnya (DMARC).",
-  "The share of first contacts that an agent answered, and after which the customer did not call or write again within 7 days. A contact is a first one if there was none in the 7 days before. The figure is final 7 days after the period.":
-    "Porsi kontak pertama yang dijawab agen, yang setelahnya pelanggan tidak menelepon atau menulis lagi dalam 7 hari. Kontak disebut pertama jika tidak ada kontak dalam 7 hari sebelumnya. Angka ini final 7 hari setelah periode.",
-  "The share of ratings that are 4 or 5 out of 5.":
-    "Persentase penilaian bernilai 4 atau 5 dari 5.",
-  "The share of the agents' available and busy time in which they were busy, on any channel.":
-    "Persentase waktu sibuk agen dari waktu tersedia dan sibuknya, di saluran apa pun.",
-  "The share of the same conversations in which a web visitor left without a reply or an address.":
-    "Persentase dari percakapan yang sama yang ditinggalkan pengunjung web tanpa balasan atau alamat.",
-  "The share of the same waits in which the caller hung up.":
-    "Porsi dari antrean yang sama saat penelepon menutup telepon.",
-  "The share of the waits in a queue that were answered within the target. Call-backs and short abandons, which are hang-ups within 5 seconds, do not count.":
-    "Porsi antrean yang dijawab dalam target. Panggilan balik dan panggilan yang ditutup dalam 5 detik tidak dihitung.",
   "The sheet has hidden rows or columns. Choose whether to import them.":
     "Lembar ini memiliki baris atau kolom tersembunyi. Pilih apakah akan diimpor.",
   "The six digits in your authenticator app.": "Enam digit di aplikasi autentikator Anda.",
@@ -1258,7 +1147,6 @@ export const catalogue: Catalogue = {
   Time: "Waktu",
   "Time zone": "Zona waktu",
   Timeline: "Linimasa",
-  "Times: median / 90th percentile": "Waktu: median / persentil ke-90",
   Title: "Judul",
   To: "Hingga",
   "To (recipients)": "Kepada",
@@ -1270,13 +1158,10 @@ export const catalogue: Catalogue = {
   Tomorrow: "Besok",
   "Too many attempts": "Terlalu banyak percobaan",
   "Too many calls": "Terlalu banyak panggilan",
-  Total: "Total",
   Transcript: "Transkrip",
   "Transcript pending": "Menunggu transkrip",
   Transfer: "Transfer",
   "Transferred by {0}": "Ditransfer oleh {0}",
-  Transfers: "Transfer",
-  "Transfers: {0}": "Transfer: {0}",
   Translate: "Terjemahkan",
   "Translate {0}": "Terjemahkan {0}",
   "Try again": "Coba lagi",
@@ -1318,7 +1203,6 @@ export const catalogue: Catalogue = {
   Visitor: "Pengunjung",
   "Visitor {0}": "Pengunjung {0}",
   Voicemail: "Pesan suara",
-  "Voicemail in opening hours": "Pesan suara pada jam kerja",
   Wait: "Tunggu",
   "Wait for the customer": "Tunggu pelanggan",
   Waited: "Lama tunggu",
@@ -1332,18 +1216,13 @@ export const catalogue: Catalogue = {
   "Waiting for the customer": "Menunggu pelanggan",
   "Waiting for {0}": "Menunggu {0}",
   "Waiting in your queues": "Menunggu di antrean Anda",
-  Waits: "Kali antre",
-  "Waits in a queue": "Antre di antrean",
-  "Warm transfer": "Transfer dengan konsultasi",
   Warning: "Peringatan",
   "Was asked to press a key": "Diminta menekan tombol",
   "Was due {0}": "Lewat tenggat {0}",
   "Web address of the header's file": "Alamat web file header",
   Webhook: "Webhook",
   "Week of {0}": "Pekan {0}",
-  Weekly: "Mingguan",
   Weight: "Bobot",
-  "What these figures mean": "Arti angka-angka ini",
   "What to do": "Yang perlu dilakukan",
   "When it is sent": "Saat dikirim",
   "When you send: {0}": "Saat Anda mengirim: {0}",
@@ -1364,7 +1243,6 @@ export const catalogue: Catalogue = {
   "Write to the customer": "Kirim pesan ke pelanggan",
   Writing: "Menulis",
   "Written in {0}": "Ditulis dalam bahasa {0}",
-  Yesterday: "Kemarin",
   You: "Anda",
   "You are in no queue. Ask your administrator.":
     "Anda tidak ada di antrean mana pun. Hubungi administrator.",
@@ -1400,7 +1278,6 @@ export const catalogue: Catalogue = {
   "Your signature": "Tanda tangan Anda",
   "Your status becomes Available.": "Status Anda akan menjadi Tersedia.",
   "{0} (not connected)": "{0} (tidak tersambung)",
-  "{0} answered": "{0} terjawab",
   "{0} answered after {1} and talked for {2}.":
     "{0} menjawab setelah {1} dan berbicara selama {2}.",
   "{0} answers": "{0} jawaban",
@@ -1417,7 +1294,6 @@ export const catalogue: Catalogue = {
   "{0} forwarded it as #{1}.": "{0} meneruskannya sebagai #{1}.",
   "{0} gets a login link that works for three days.":
     "{0} akan menerima tautan masuk yang berlaku tiga hari.",
-  "{0} got a reply": "{0} mendapat balasan",
   "{0} has joined the call. The caller hears you both.":
     "{0} bergabung dalam panggilan. Penelepon mendengar Anda berdua.",
   "{0} is away, so the customer may have to wait.":
@@ -1467,7 +1343,6 @@ export const catalogue: Catalogue = {
   "{0} snoozed it until case #{1} is resolved.": "{0} menundanya sampai kasus #{1} diselesaikan.",
   "{0} snoozed it until {1}.": "{0} menundanya sampai {1}.",
   "{0} stops working at once.": "{0} langsung berhenti berfungsi.",
-  "{0} to answer": "{0} hingga dijawab",
   "{0} took over the call.": "{0} mengambil alih panggilan.",
   "{0} took over {1}.": "{0} mengambil alih {1}.",
   "{0} took the call over from {1} and talked for {2}.":
