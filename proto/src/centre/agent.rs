@@ -95,12 +95,18 @@ pub struct Item {
     /// The agent who has transferred the call. Absent if nobody has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transferred_by: Option<String>,
+    /// The colleague to whom the call was transferred, who need not be the one who gets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transferred_to: Option<String>,
     /// The customer of an outbound call or a call-back.
     pub dial: Option<PartyState>,
     /// The SIP status with which that call has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dial_status: Option<u32>,
     pub consultation: Option<Consultation>,
+    /// In a consulted agent's item, whom the consulting agent talks with.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub talks_with: Option<Audience>,
     pub monitors: Vec<Monitor>,
     /// The ticket that a supervisor has taken over, which the INVITE to the supervisor's phone named.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -181,6 +187,16 @@ pub struct Consultation {
     pub agent: Option<String>,
     /// The guest does not hear the consulting agent.
     pub held: bool,
+}
+
+/// Whom an agent talks with during a consultation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Audience {
+    Caller,
+    Guest,
+    All,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -118,6 +118,15 @@ pub struct WaitingTicket {
     /// The agent to whom it is being offered. Absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offered_to: Option<String>,
+    /// The only agent who may take it now. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub agent: Option<String>,
+    /// The agent who asks for a consultation. Absent in other tickets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consulted_by: Option<String>,
+    /// The agent who has transferred the call. Absent if nobody has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transferred_by: Option<String>,
     /// For the agent's screen.
     pub data: Value,
 }

@@ -11,6 +11,7 @@ on_both!(
     an_unreadable_number_has_a_cause_that_pages_translate,
     every_kind_of_refusal_is_found_before_a_call,
     only_the_failure_that_returned_the_caller_explains_a_transfer,
+    an_agent_asks_a_supervisor_for_help_in_a_call,
     a_direct_call_is_listed_without_a_customers_number,
     a_page_cannot_report_direct_calls_without_end,
     an_assigned_caller_or_call_back_makes_one_audit_row,
@@ -81,6 +82,25 @@ async fn only_the_failure_that_returned_the_caller_explains_a_transfer(site: Sit
         assert_eq!(found["status"], shown, "{to} at {ended}");
     }
     assert_eq!(site.rows("call").await.len(), 1);
+}
+
+async fn an_agent_asks_a_supervisor_for_help_in_a_call(site: Site) {
+    let (anna, agent) = site.user("anna", json!({ "roles": ["agent"] })).await;
+    let (sam, supervisor) = site.user("sam", json!({ "roles": ["supervisor"] })).await;
+    site.receive(&call(1, PHONE, now() - 5 * MINUTE, &json!({}))).await;
+    let ask = async |number: u32, whom: &str| {
+        let line = format!("POST /v1/calls/{}/help", call_id(number));
+        agent.send(&line, json!({ "supervisor": whom })).await
+    };
+    ask(1, &anna).await.refused(400, "supervisor");
+    ask(2, &sam).await.refused(404, "call");
+    for _ in 0..2 {
+        ask(1, &sam).await.ok();
+    }
+    let [asked] = &supervisor.items("/v1/notifications").await[..] else { panic!("not one") };
+    assert!(asked["author"] == *anna && asked["call_id"] == *call_id(1), "{asked}");
+    let counts = supervisor.get("/v1/inbox/counts").await;
+    assert_eq!([&counts["notifications"], &counts["mentions"]], [1, 0]);
 }
 
 async fn a_direct_call_is_listed_without_a_customers_number(site: Site) {

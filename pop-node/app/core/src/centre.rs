@@ -7,12 +7,15 @@ use pop_core::token::Claims;
 use pop_sip::sip::Status;
 use proto::centre::{AUTO_ANSWER, VOICE, events};
 pub use proto::centre::{
-    Capture, Congestion, Consultation, Monitor, MonitorMode, PartyState, TicketKind, TransferTarget,
+    Audience, Capture, Congestion, Consultation, Monitor, MonitorMode, PartyState, TicketKind,
+    TransferTarget,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 pub const DATA_BYTES_MAX: usize = 2 << 10;
+/// The most that a call-back, which inherits it, may have.
+const HEAD_START_MAX_S: u64 = 86_400;
 /// Supervisors in one call.
 pub const MONITORS_MAX: usize = 2;
 /// The header that names the ticket in the INVITE to an agent.
@@ -47,6 +50,9 @@ pub struct Ticket {
     pub consulted_by: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transferred_by: Option<String>,
+    /// The `agent` that a transfer has named, also once the whole queue may take the ticket.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transferred_to: Option<String>,
     /// `None` for a ticket that is known only from an agent's `resume`.
     pub auto_answer: Option<bool>,
     /// Only a router has this and the following fields.
@@ -66,6 +72,17 @@ impl Ticket {
     pub(crate) fn with_auto_answer(self) -> Self {
         let is_asked = self.data.get(AUTO_ANSWER) == Some(&Value::Bool(true));
         Self { auto_answer: Some(is_asked && self.channel == VOICE), ..self }
+    }
+
+    /// Returns whether it waits for the colleague whom an agent has chosen to consult or to transfer to.
+    pub(crate) const fn is_for_colleague(&self) -> bool {
+        self.agent.is_some() && (self.consulted_by.is_some() || self.transferred_by.is_some())
+    }
+
+    /// Returns the head start with which a ticket that enters at `unix_ms` has this one's place.
+    pub(crate) fn head_start_at(&self, unix_ms: u64) -> u32 {
+        let seconds = u64::from(self.priority_s) + unix_ms.saturating_sub(self.entered_at) / 1_000;
+        seconds.min(HEAD_START_MAX_S) as u32
     }
 
     /// Leaves the call, the previous ticket and the target to the caller.
@@ -150,6 +167,9 @@ pub struct Parties {
     pub congestion: Option<Congestion>,
     /// The latest one, also when it is over.
     pub consultation: Option<Consultation>,
+    /// Only in the `Put` of a consultation's own ticket.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub talks_with: Option<Audience>,
     pub monitors: Vec<Monitor>,
     /// The previous ticket, while the agent is the supervisor who has taken it over.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -193,15 +213,6 @@ pub(crate) fn to_fields(value: &impl Serialize) -> Map<String, Value> {
 /// Returns the name of a variant without fields.
 pub(crate) fn label(variant: impl Serialize) -> String {
     to_json(&variant).replace('"', "")
-}
-
-/// Whom an agent talks with during a consultation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Audience {
-    Caller,
-    Guest,
-    All,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -111,6 +111,10 @@ async fn consult_and_hand_back(agent: &Page, colleague: &Page) -> Result<()> {
     colleague.click(".offer .answer").await?;
     await_note(colleague, "Wants a refund.").await?;
     agent.wait_for("document.querySelector('.parties[data-state=active]')").await?;
+    shows(colleague, "Only Late shift hears you").await?;
+    click(agent, "All three").await?;
+    shows(colleague, "The caller hears you").await?;
+    inspect(colleague, "desk-consulted").await?;
     fill(agent, NOTE, "Agreed on 20 euros.").await?;
     click(agent, "Complete transfer").await?;
     await_note(colleague, "Agreed on 20 euros.").await

@@ -49,6 +49,9 @@ struct QueuePresence {
     is_open: bool,
     waiting: u32,
     oldest_s: u32,
+    /// Callers and call-backs.
+    waiting_calls: u32,
+    oldest_call_s: u32,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -168,7 +171,15 @@ pub(super) async fn list(cx: Context, _: NoParams, _: Empty) -> Result<PresenceV
     let queues = roster.queues.values().map(|queue| {
         let is_shown = cx.principal.sees_queue(&queue.name);
         let (waiting, oldest_s) = if is_shown { (queue.waiting, queue.oldest_s) } else { (0, 0) };
-        QueuePresence { name: queue.name.clone(), is_open: queue.open, waiting, oldest_s }
+        let calls = queue.channels.get(VOICE).filter(|_| is_shown).copied().unwrap_or_default();
+        QueuePresence {
+            name: queue.name.clone(),
+            is_open: queue.open,
+            waiting,
+            oldest_s,
+            waiting_calls: calls.waiting,
+            oldest_call_s: calls.oldest_s,
+        }
     });
     Ok(PresenceView { items, queues: queues.collect() })
 }

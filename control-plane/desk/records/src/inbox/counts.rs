@@ -191,7 +191,7 @@ async fn count_own(cx: &Context, db: &mut Db, day_start: Timestamp) -> Result<Ow
          COUNT(CASE WHEN c.work_status <> 'snoozed' AND c.kind = 'email' THEN 1 END) AS mine_email, \
          COUNT(CASE WHEN c.work_status <> 'snoozed' AND {UNREAD} > 0 THEN 1 END) AS mine_unread, \
          COUNT(CASE WHEN c.work_status = 'snoozed' THEN 1 END) AS snoozed, \
-         (SELECT COUNT(*) FROM {unread} AND n.kind = 'mention') AS mentions, \
+         (SELECT COUNT(*) FROM {unread} AND n.kind = 'mention' AND n.call_id IS NULL) AS mentions, \
          (SELECT COUNT(*) FROM {unread}) AS notifications, \
          (SELECT COUNT(*) FROM {own} AND c.state = 'closed' AND c.closed_at >= $2 AND EXISTS (SELECT 1 FROM timing AS t \
          WHERE t.conversation_id = c.id AND t.agent = $1 AND t.outcome = 'resolved' AND t.ended_at >= $2)) AS resolved_today \

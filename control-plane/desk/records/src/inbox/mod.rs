@@ -8,6 +8,7 @@ mod counts;
 mod data;
 mod drafts;
 mod filter;
+mod help;
 mod list;
 mod notifications;
 pub mod reminders;
@@ -17,7 +18,7 @@ mod unread;
 use desk_platform::changes::{Audience, Signal};
 use desk_platform::health::Level;
 use desk_platform::http::Api;
-use desk_platform::roles::Scope::{Contacts, Conversations};
+use desk_platform::roles::Scope::{Contacts, Conversations, Notes};
 use desk_platform::store::Treatment;
 use desk_platform::{App, now};
 
@@ -80,6 +81,7 @@ fn routes(api: &mut Api) {
         "Tell colleagues that this user views a conversation or types in it",
         activity::post,
     );
+    api.route("POST /v1/calls/{id}/help", Notes, "Ask a supervisor to join a call", help::request);
     api.route(
         "GET /v1/notifications",
         Contacts,

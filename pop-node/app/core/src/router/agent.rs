@@ -85,9 +85,11 @@ impl Item {
             capture: self.capture,
             consulted_by: ticket.consulted_by.clone(),
             transferred_by: ticket.transferred_by.clone(),
+            transferred_to: ticket.transferred_to.clone(),
             dial: self.parties.dial,
             dial_status: self.parties.dial_status,
             consultation: self.parties.consultation.clone(),
+            talks_with: self.parties.talks_with,
             monitors: monitors.cloned().collect(),
             taken_over: self.parties.taken_over.clone(),
         }
@@ -193,14 +195,23 @@ impl Agent {
         }
     }
 
-    /// Returns why an available agent cannot take an offer on the channel now.
-    pub(super) fn why_busy(&self, channel: &str, centre: &Centre) -> Option<&'static str> {
+    /// Returns why an available agent cannot take an offer on the channel, whatever the other channels have.
+    pub(super) fn why_unreachable(&self, channel: &str) -> Option<&'static str> {
         if !self.is_connected() {
             Some("has no socket")
         } else if self.paused_until.is_some() {
             Some("is skipped for a few seconds after a failed offer")
         } else if self.is_full(channel) {
             Some("is at capacity on this channel")
+        } else {
+            None
+        }
+    }
+
+    /// Returns why an available agent cannot take an offer on the channel now.
+    pub(super) fn why_busy(&self, channel: &str, centre: &Centre) -> Option<&'static str> {
+        if let Some(obstacle) = self.why_unreachable(channel) {
+            Some(obstacle)
         } else if self.items.iter().any(|item| item.blocks(channel, centre)) {
             Some("has an item that blocks this channel")
         } else if channel != VOICE && self.items.iter().any(|item| item.state == ItemState::Offered)

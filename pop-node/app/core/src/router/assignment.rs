@@ -66,9 +66,9 @@ impl Router {
         }
         if !entry.is_over {
             self.update_service(&mut entry);
-            if entry.is_offerable() {
-                self.request_matching();
-            }
+        }
+        if (entry.is_offerable() && !entry.is_over) || self.has_awaited_agents {
+            self.request_matching();
         }
         let deadline = entry.next_deadline();
         self.timers.set(Timer::Ticket(entry.id.clone()), &mut entry.timer, deadline);

@@ -3,6 +3,7 @@
 use proto::time::Instant;
 
 use super::agent::Agent;
+use super::blending::AwaitedAgents;
 use super::matching::StaffedStep;
 use super::rules::{QueueRules, Step};
 use super::tickets::{Class, Entry};
@@ -14,6 +15,7 @@ struct Situation<'a> {
     queue: &'a QueueRules,
     class: Class,
     steps: Vec<StaffedStep>,
+    awaited: AwaitedAgents,
     waited_ms: u64,
     unix_ms: u64,
 }
@@ -39,6 +41,7 @@ impl Router {
             entry,
             queue,
             steps: self.staffed_steps(&entry.ticket.channel, &class, queue),
+            awaited: self.find_awaited_agents(&entry.ticket.channel),
             class,
             waited_ms: clock.unix_ms.saturating_sub(entry.ticket.entered_at),
             unix_ms: clock.unix_ms,
@@ -75,12 +78,18 @@ impl Router {
             return situation.shortfall(agent);
         };
         let reserved = self.reserved_for(&entry.candidate(), *waited_ms, queue, steps);
+        let obstacle = match ticket.is_for_colleague() {
+            true => agent.why_unreachable(&ticket.channel),
+            false => agent.why_busy(&ticket.channel, &self.rules.centre),
+        };
         if let Some(seconds) = situation.opens_in_s(step) {
             format!("fits step {}, which opens in {seconds} s", step.index + 1)
         } else if let Some(last) = reserved.filter(|last| *last != slot) {
             format!("must wait while the last agent, {}, has it alone", self.roster.name(last))
-        } else if let Some(obstacle) = agent.why_busy(&ticket.channel, &self.rules.centre) {
+        } else if let Some(obstacle) = obstacle {
             obstacle.into()
+        } else if situation.awaited.latest_entry(slot, &situation.class) < ticket.entered_at {
+            "is to become free for a caller who has waited longer".into()
         } else if entry.assignment.is_some() {
             "is free, but another agent is being offered the ticket".into()
         } else if !entry.is_offerable() {

@@ -75,6 +75,7 @@ pub(super) struct Waiter {
     pub(super) entered_at: u64,
     waiting_since: u64,
     pub(super) is_offered: bool,
+    pub(super) is_consultation: bool,
     /// `None` while it is released.
     holder: Option<Holder>,
     reported: Option<PositionReport>,
@@ -91,6 +92,7 @@ impl Waiter {
                 _ => entry.waiting_since,
             },
             is_offered: entry.assignment.is_some(),
+            is_consultation: entry.ticket.kind == TicketKind::Consultation,
             holder: entry.released_until.is_none().then_some(entry.holder),
             reported: None,
         }

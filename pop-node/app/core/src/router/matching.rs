@@ -8,9 +8,11 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use proto::centre::VOICE;
 use proto::time::{Duration, Instant};
 
 use super::agent_set::AgentSet;
+use super::blending::AwaitedAgents;
 use super::line::{Place, channel_rank};
 use super::rules::QueueRules;
 use super::tickets::{Candidate, Class};
@@ -41,6 +43,8 @@ struct Pass {
     offers: usize,
     /// The time until waiting alone allows another offer.
     next_in_ms: Option<u64>,
+    /// For the current channel.
+    awaited: AwaitedAgents,
 }
 
 impl Pass {
@@ -64,7 +68,8 @@ impl Router {
         if self.next_matching().is_none_or(|at| at > now) {
             return;
         }
-        let mut pass = Pass { offers: 0, next_in_ms: None };
+        let mut pass = Pass { offers: 0, next_in_ms: None, awaited: AwaitedAgents::default() };
+        self.has_awaited_agents = false;
         let mut channels: Vec<String> = self.tickets.channels.keys().cloned().collect();
         channels.sort_by_key(|channel| channel_rank(channel));
         for channel in &channels {
@@ -76,11 +81,15 @@ impl Router {
 
     fn offer_channel(&mut self, channel: &str, pass: &mut Pass) {
         let has_free_agents = |router: &Self| {
-            router.roster.pools.get(channel).is_some_and(|pool| !pool.free.is_empty())
+            let pool = router.roster.pools.get(channel);
+            let agents = pool.map(|it| if channel == VOICE { &it.reachable } else { &it.free });
+            agents.is_some_and(|agents| !agents.is_empty())
         };
         if !has_free_agents(self) || pass.offers == OFFERS_PER_PASS_MAX {
             return;
         }
+        pass.awaited = self.find_awaited_agents(channel);
+        self.has_awaited_agents |= !pass.awaited.is_empty();
         let mut heads: BTreeMap<Place, (Arc<Class>, Place)> = BTreeMap::new();
         for (class, candidates) in self.tickets.channels.get(channel).into_iter().flatten() {
             if let Some(head) = self.first_match(channel, class, candidates.iter(), pass) {
@@ -117,29 +126,54 @@ impl Router {
         candidates: impl Iterator<Item = (&'a Place, &'a Candidate)>,
         pass: &mut Pass,
     ) -> Option<Match> {
-        let free = &self.roster.pools.get(channel)?.free;
+        let pool = self.roster.pools.get(channel)?;
+        let free = if class.kind.is_for_colleague { &pool.reachable } else { &pool.free };
         let queue = self.rules.queues.get(&class.queue)?;
         if class.agent.is_none() && !queue.skilled.intersects(free) {
             return None;
         }
         let steps = self.staffed_steps(channel, class, queue);
-        let with_free_agents = || steps.iter().filter(|step| step.agents.intersects(free));
-        let least_wait_ms = with_free_agents().map(|step| step.opens_after_ms).min()?;
+        // The steps with free agents, each with the latest entry of a ticket that one of them may get.
+        let usable = Vec::from_iter(steps.iter().filter_map(|step| {
+            let latest = match pass.awaited.is_empty() {
+                true => step.agents.intersects(free).then_some(u64::MAX),
+                false => (step.agents.intersection(free).iter())
+                    .map(|slot| pass.awaited.latest_entry(slot, class))
+                    .max(),
+            };
+            Some((step, latest?))
+        }));
+        if usable.is_empty() {
+            return None;
+        }
         for (place, candidate) in candidates {
+            let allowed = usable.iter().filter(|(_, latest)| candidate.entered_at <= *latest);
+            let mut allowed = allowed.map(|(step, _)| step);
+            let Some(least_wait_ms) = allowed.clone().map(|step| step.opens_after_ms).min() else {
+                continue;
+            };
             let waited_ms = self.clock.unix_ms.saturating_sub(candidate.entered_at);
             if waited_ms < least_wait_ms {
                 pass.repeat_in(least_wait_ms - waited_ms);
                 continue;
             }
+            let may_take = |slot: Slot| {
+                free.contains(slot)
+                    && candidate.entered_at <= pass.awaited.latest_entry(slot, class)
+            };
             let agents = match self.reserved_for(candidate, waited_ms, queue, &steps) {
-                Some(agent) if free.contains(agent) => AgentSet::from_iter([agent]),
+                Some(agent) if may_take(agent) => AgentSet::from_iter([agent]),
                 Some(_) => {
                     pass.repeat_in(millis(queue.config.last_agent_seconds()) - waited_ms);
                     continue;
                 }
                 None => {
-                    let step = with_free_agents().find(|step| step.opens_after_ms <= waited_ms)?;
-                    step.agents.intersection(free)
+                    let step = allowed.find(|step| step.opens_after_ms <= waited_ms)?;
+                    let agents = step.agents.intersection(free);
+                    match pass.awaited.is_empty() {
+                        true => agents,
+                        false => agents.iter().filter(|slot| may_take(*slot)).collect(),
+                    }
                 }
             };
             let order = place.clone().ahead_by(queue.config.priority_s);

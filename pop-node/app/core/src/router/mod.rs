@@ -11,6 +11,7 @@
 mod agent;
 mod agent_set;
 mod assignment;
+mod blending;
 mod calls;
 mod closing;
 mod commands;
@@ -159,6 +160,8 @@ pub struct Router {
     /// When an offer may next be possible.
     match_at: Option<Instant>,
     match_not_before: Instant,
+    /// Whether the last pass has kept agents for callers, so that a caller who leaves may allow an offer.
+    has_awaited_agents: bool,
     /// Until then, tickets and agents may still be on their way to this router.
     ready_at: Instant,
     next_offer: u64,
@@ -187,6 +190,7 @@ impl Router {
             tick_at: now + TICK,
             match_at: None,
             match_not_before: now + START_DELAY,
+            has_awaited_agents: false,
             ready_at: now + START_DELAY,
             // Spreads consecutive seeds over the whole range.
             next_offer: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15),

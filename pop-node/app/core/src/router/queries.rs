@@ -103,7 +103,7 @@ impl Router {
         self.tickets.lines.iter().filter(move |(id, _)| queue.is_none_or(|name| name == id.queue))
     }
 
-    /// Sends the first tickets that no agent has answered.
+    /// Sends the first tickets of customers whom no agent has answered.
     pub(super) fn list_all_waiting(
         &mut self,
         client: &Client,
@@ -113,7 +113,9 @@ impl Router {
         let mut found = Vec::new();
         for (id, line) in self.lines_of(queue) {
             let priority_s = self.rules.setting(&id.queue, |queue| queue.priority_s);
-            for waiter in line.waiters.iter().take(LISTED_MAX + 1) {
+            for waiter in
+                line.waiters.iter().filter(|one| !one.is_consultation).take(LISTED_MAX + 1)
+            {
                 let place = waiter.place.clone().ahead_by(priority_s);
                 found.extend(self.tickets.get(&place.id).map(|entry| (place, entry)));
             }
@@ -150,6 +152,9 @@ fn describe(ticket: &Ticket, offered_to: Option<&str>, is_masked: bool) -> Waiti
         to: call.map(|call| call.shown_to(is_masked).to_owned()),
         outbound: call.is_some_and(|call| call.is_outbound),
         offered_to: offered_to.map(str::to_owned),
+        agent: ticket.agent.clone(),
+        consulted_by: ticket.consulted_by.clone(),
+        transferred_by: ticket.transferred_by.clone(),
         data: ticket.data.clone(),
     }
 }

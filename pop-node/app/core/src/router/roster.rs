@@ -21,6 +21,8 @@ pub(super) const CHANNELS_MAX: usize = 64;
 pub(super) struct Pool {
     capable: AgentSet,
     pub(super) available: AgentSet,
+    /// Those who are free, or busy only because of other items.
+    pub(super) reachable: AgentSet,
     pub(super) free: AgentSet,
 }
 
@@ -122,7 +124,8 @@ impl Roster {
             }
         }
         self.pools.retain(|_, pool| {
-            for set in [&mut pool.capable, &mut pool.available, &mut pool.free] {
+            for set in [&mut pool.capable, &mut pool.available, &mut pool.reachable, &mut pool.free]
+            {
                 set.set(slot, false);
             }
             !pool.capable.is_empty()
@@ -145,6 +148,8 @@ impl Roster {
             let is_available = agent.why_unavailable(channel, unix_ms).is_none();
             let is_free = is_available && agent.why_busy(channel, centre).is_none();
             has_changed |= pool.available.set(slot, is_available);
+            let is_reachable = is_available && agent.why_unreachable(channel).is_none();
+            has_changed |= pool.reachable.set(slot, is_reachable);
             has_changed |= pool.free.set(slot, is_free);
         }
         has_changed

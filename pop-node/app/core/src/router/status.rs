@@ -61,6 +61,7 @@ impl Router {
             for (class, candidates) in classes {
                 if let Some(queue) = self.rules.queues.get(&class.queue)
                     && let Some(status) = statuses.get_mut(class.queue.as_str())
+                    && !class.kind.is_consultation
                     && self.staffed_steps(channel, class, queue).is_empty()
                 {
                     let count = to_u32(candidates.len());
@@ -94,12 +95,14 @@ impl Router {
             let wait_s = |waiter: &Waiter| clock.seconds_since(waiter.entered_at);
             let is_overdue =
                 |one: &&Waiter| wait_s(one) > queue.config.target_seconds() && !one.is_callback();
-            let ringing = to_u32(line.waiters.iter().filter(|one| one.is_offered).count());
-            let waiting = to_u32(line.waiters.len()) - ringing;
-            let oldest_s = line.waiters.iter().map(wait_s).max().unwrap_or(0);
-            let callers = line.waiters.iter().filter(|one| !one.is_callback());
+            // The customer of a consultation has an agent.
+            let customers = || line.waiters.iter().filter(|one| !one.is_consultation);
+            let ringing = to_u32(customers().filter(|one| one.is_offered).count());
+            let waiting = to_u32(customers().count()) - ringing;
+            let oldest_s = customers().map(wait_s).max().unwrap_or(0);
+            let callers = customers().filter(|one| !one.is_callback());
             let oldest_caller_s = callers.map(wait_s).max().unwrap_or(0);
-            let overdue = to_u32(line.waiters.iter().filter(is_overdue).count());
+            let overdue = to_u32(customers().filter(is_overdue).count());
             status.waiting += waiting;
             status.ringing += ringing;
             status.oldest_s = status.oldest_s.max(oldest_s);

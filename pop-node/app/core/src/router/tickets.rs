@@ -11,7 +11,7 @@ use super::events::History;
 use super::line::{Line, LineId, Place, Waiter};
 use super::sockets::SocketId;
 use super::{LinkId, Name, Slot};
-use crate::centre::{CallTicket, Capture, Order, Parties, Ticket};
+use crate::centre::{CallTicket, Capture, Order, Parties, Ticket, TicketKind};
 
 /// Calls and other tickets count separately, so that no backlog of e-mails refuses a caller.
 const TICKETS_MAX: usize = 20_000;
@@ -165,6 +165,16 @@ pub(super) struct Class {
     pub(super) language_skill: Option<String>,
     pub(super) require: Vec<String>,
     pub(super) agent: Option<String>,
+    pub(super) kind: ClassKind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ClassKind {
+    /// It rings in spite of the agent's items on other channels.
+    pub(super) is_for_colleague: bool,
+    pub(super) is_consultation: bool,
+    pub(super) is_callback: bool,
+    pub(super) is_non_blocking: bool,
 }
 
 impl Class {
@@ -173,7 +183,14 @@ impl Class {
         require.sort();
         let language_skill =
             ticket.language.as_ref().map(|code| format!("{LANGUAGE_PREFIX}{code}"));
-        Self { queue: ticket.queue.clone(), language_skill, require, agent: ticket.agent.clone() }
+        let kind = ClassKind {
+            is_for_colleague: ticket.is_for_colleague(),
+            is_consultation: ticket.kind == TicketKind::Consultation,
+            is_callback: ticket.kind == TicketKind::Callback,
+            is_non_blocking: ticket.is_non_blocking,
+        };
+        let agent = ticket.agent.clone();
+        Self { queue: ticket.queue.clone(), language_skill, require, agent, kind }
     }
 }
 

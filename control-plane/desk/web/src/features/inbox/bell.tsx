@@ -25,14 +25,17 @@ import { currentAgent, liveCallOf } from "../../records/tickets/phone";
 type Entry = Schemas["Notification"];
 
 function addressOf({ kind, call_id, conversation_id }: Entry) {
-  if (call_id) return url`/calls/${call_id}`;
+  // A mention in a call asks for help, and Live has the way to join it.
+  if (call_id) return kind === "mention" ? "/live" : url`/calls/${call_id}`;
   return url`/${kind === "review" ? "quality" : "conversations"}/${conversation_id ?? ""}`;
 }
 
 function describe({ kind, number, author, call_id }: Entry, nameOf: (id: string | null) => string) {
   const subject = number ? `#${number}` : call_id ? t("Call") : t("Conversation");
   const entries: Record<Entry["kind"], [IconName, string]> = {
-    mention: ["at", t("{0} mentioned you in {1}.", nameOf(author), subject)],
+    mention: call_id
+      ? ["phone", t("{0} asks you to join their call.", nameOf(author))]
+      : ["at", t("{0} mentioned you in {1}.", nameOf(author), subject)],
     assignment: ["user", t("{0} assigned {1} to you.", nameOf(author), subject)],
     takeover: ["forward", t("{0} took over {1}.", nameOf(author), subject)],
     snooze: ["snooze", t("The snooze of {0} has ended.", subject)],

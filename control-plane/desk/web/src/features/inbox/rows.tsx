@@ -1,8 +1,8 @@
 // The rows of the list.
 import { Button, type Children, Icon, type IconName, url, useNow, useStore } from "ui";
 import { ONCE, SLOW } from "ui/query";
-import type { Item } from "voxmesh";
-import { me, type Schemas, useLatestQuery, useQuery } from "../../platform/api";
+import type { Item, WaitingTicket } from "voxmesh";
+import { me, type Schemas, useLatestQuery, useQuery, useUserNames } from "../../platform/api";
 import { callerName, duration, languageName, span } from "../../platform/format";
 import { t } from "../../platform/language";
 import { Count } from "../../platform/navigation";
@@ -246,6 +246,14 @@ function useCallerNames(tickets: Waiting[]) {
       : names?.find(({ id }) => id === contactOf(ticket))?.name || callerName(customerOf(ticket));
 }
 
+function describeSender(ticket: WaitingTicket, nameOf: (id: string) => string) {
+  const sender = ticket.consulted_by ?? ticket.transferred_by;
+  if (!sender) return false;
+  return ticket.agent
+    ? t("For you, from {0}", nameOf(sender))
+    : ticket.kind === "consultation" && nameOf(sender);
+}
+
 function OwnCall({ item, now, isCurrent }: { item: Item; now: number; isCurrent: boolean }) {
   return (
     <Row
@@ -273,7 +281,9 @@ export function Calls({ isCurrent }: { isCurrent: boolean }) {
   const { queues } = useTargets();
   const local = useNow();
   const now = agent?.now() ?? local;
-  const isLate = ({ queue, entered_at }: Waiting) =>
+  const colleagueOf = useUserNames();
+  const isLate = ({ kind, queue, entered_at }: Waiting) =>
+    kind !== "consultation" &&
     now - entered_at > 1000 * (queues.find(({ name }) => name === queue)?.target_s ?? Infinity);
   return (
     <>
@@ -297,6 +307,8 @@ export function Calls({ isCurrent }: { isCurrent: boolean }) {
               {...(isLate(ticket) ? { tone: "danger", word: t("Over target") } : {})}
               facts={[
                 ticket.kind === "callback" && t("Call-back"),
+                ticket.kind === "consultation" && t("Consulting"),
+                describeSender(ticket, colleagueOf),
                 ticket.queue,
                 languageName(ticket.language),
               ]}

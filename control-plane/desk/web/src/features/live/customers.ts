@@ -2,7 +2,7 @@
 import { type IconName, url } from "ui";
 import { LIVE } from "ui/query";
 import type { WaitingTicket } from "voxmesh";
-import { can, type Schemas, useLatestQuery } from "../../platform/api";
+import { can, type Schemas, useLatestQuery, useUserNames } from "../../platform/api";
 import { callerName } from "../../platform/format";
 import {
   customerName,
@@ -39,9 +39,14 @@ export interface Customer {
 export const shareOfTarget = ({ since, due }: Customer, now: number) =>
   due === null ? 0 : (now - since) / Math.max(1, due - since);
 
-function describeCall({ kind, outbound, to }: WaitingTicket, earlierCalls = 0) {
+function describeCall(
+  { kind, outbound, to, agent }: WaitingTicket,
+  nameOf: (id: string) => string,
+  earlierCalls = 0,
+) {
   if (kind === "callback") return t("Asked for a call-back");
   if (kind === "consultation") return t("Consulting");
+  if (agent) return t("Waiting for {0}", nameOf(agent));
   if (earlierCalls > 0) return t("Call no. {0} in 24 hours", earlierCalls + 1);
   return to && !outbound ? t("Called {0}", to) : undefined;
 }
@@ -65,6 +70,7 @@ export function useCustomers({ calls, lines, queues, queue, now }: Sources): Cus
   const params = can("contacts") ? { queue, callers } : null;
   const stored = useLatestQuery("GET /v1/live/waiting", params, 2 * LIVE).data;
   const nameOf = useContactNames(calls.map(contactOf));
+  const userOf = useUserNames();
   const ofCall = (call: WaitingTicket): Customer => {
     const contact = contactOf(call);
     const target = queues.find(({ name }) => name === call.queue)?.target_s;
@@ -76,7 +82,7 @@ export function useCustomers({ calls, lines, queues, queue, now }: Sources): Cus
       medium: t("Call"),
       name: nameOf(contact) || callerName(customerOf(call)),
       href: contact && can("contacts") ? url`/contacts/${contact}` : undefined,
-      about: describeCall(call, stored?.earlier_calls[contact ?? ""]),
+      about: describeCall(call, userOf, stored?.earlier_calls[contact ?? ""]),
       queue: call.queue,
       language: call.language,
       since: call.entered_at,

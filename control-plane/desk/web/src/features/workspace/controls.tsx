@@ -2,7 +2,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { Button, Dialog, dialog, useNow } from "ui";
 import type { Agent, CallControls, Item } from "voxmesh";
-import { can, me } from "../../platform/api";
+import { me } from "../../platform/api";
 import { t } from "../../platform/language";
 import { consultationOf, isDialling, startOf } from "../../records/tickets/items";
 import { command, liveCallOf } from "../../records/tickets/phone";
@@ -144,12 +144,9 @@ export function Controls({
       </Button>
       {item && isInControl && me.value?.user && (
         <>
-          {/* The inbox has the controls of a consultation. */}
-          {can("conversations") && (
-            <Button kind="large" icon="user" onClick={choose("consult")}>
-              {t("Consult")}
-            </Button>
-          )}
+          <Button kind="large" icon="user" onClick={choose("consult")}>
+            {t("Consult")}
+          </Button>
           <Button kind="large" icon="forward" onClick={choose("transfer")}>
             {t("Transfer")}
           </Button>

@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { dialog } from "ui";
 import type { Agent, Item } from "voxmesh";
-import { can, me } from "../../platform/api";
+import { can, me, request } from "../../platform/api";
 import { Check, Field, FormDialog, type Values } from "../../platform/form";
 import { t } from "../../platform/language";
 import {
@@ -14,7 +14,7 @@ import {
 import { callIdOf, contactOf, isTestCall } from "../../records/tickets/items";
 import { describeError } from "../../records/tickets/names";
 import { literalNumber, shortCode } from "../../records/tickets/numbers";
-import { HandoverField, readTarget, TargetField } from "../../records/tickets/targets";
+import { HandoverField, readTarget, TargetField, useTargets } from "../../records/tickets/targets";
 import { appendToDraft, keyOf, saveDraft } from "../customer/drafts";
 import { EmergencyNotice } from "./emergency";
 import { watchTransfer } from "./notices";
@@ -79,8 +79,19 @@ export function TransferDialog({ agent, item, how }: TransferProps) {
   const title = how === "consult" ? t("Consult") : t("Transfer");
   const mayDial = can("phone") && Boolean(me.value?.user?.rights.dial.length);
   const { read, option } = useNumberField(false);
+  const { colleagues } = useTargets();
   const connect = async (values: Values) => {
-    if (!values.text("number").trim()) return agent[how](item.ticket, readTarget(values));
+    if (!values.text("number").trim()) {
+      const to = readTarget(values);
+      const colleague = colleagues.find(({ id }) => "agent" in to && id === to.agent);
+      if (!colleague || colleague.takes_calls) return agent[how](item.ticket, to);
+      // The router rings only agents.
+      return request(
+        "POST /v1/calls/{id}/help",
+        { id: callIdOf(item) },
+        { supervisor: colleague.id },
+      );
+    }
     const { number, extension } = await read(values);
     if (extension && how === "transfer")
       throw new Error(t("A transfer cannot dial the extension {0}. Consult instead.", extension));
@@ -98,7 +109,7 @@ export function TransferDialog({ agent, item, how }: TransferProps) {
   };
   return (
     <FormDialog title={title} submit={title} onSubmit={send}>
-      <TargetField isCall />
+      <TargetField isCall how={how} />
       {mayDial && (
         <Field label={t("Or to a number")} name="number" type="tel" hint="+49 30 123456" />
       )}

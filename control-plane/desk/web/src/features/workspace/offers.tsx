@@ -4,7 +4,7 @@ import { Button, type Children, dialog, Icon, type IconName, url, useNow } from 
 import { ONCE } from "ui/query";
 import { navigate } from "ui/router";
 import type { Agent, CallControls, Item } from "voxmesh";
-import { can, refreshOperations, useQuery, useUserNames } from "../../platform/api";
+import { can, me, refreshOperations, useQuery, useUserNames } from "../../platform/api";
 import { Boundary } from "../../platform/boundary";
 import { duration, languageName } from "../../platform/format";
 import { t } from "../../platform/language";
@@ -18,7 +18,7 @@ import {
   isOffer,
   isTestCall,
 } from "../../records/tickets/items";
-import { stateOf } from "../../records/tickets/names";
+import { describeOffer, stateOf } from "../../records/tickets/names";
 import { command, liveCallOf } from "../../records/tickets/phone";
 import { AboveDialog } from "./above-dialog";
 import { useParty } from "./party";
@@ -86,13 +86,8 @@ function CallSummary(props: OfferProps) {
   const { item } = props;
   const name = useParty(item);
   const number = customerOf(item);
-  const colleague = useUserNames()(item.consulted_by ?? item.transferred_by ?? null);
-  const titles: Record<string, string | undefined> = {
-    callback: t("Call-back to {0}", name),
-    consultation: t("{0} is consulting you about {1}", colleague, name),
-    inbound: colleague ? t("{0} is transferring {1} to you", colleague, name) : undefined,
-  };
-  const title = isTestCall(item) ? name : (titles[item.kind] ?? t("Incoming call from {0}", name));
+  const nameOf = useUserNames();
+  const title = isTestCall(item) ? name : describeOffer(item, name, me.value?.user?.id, nameOf);
   return (
     <Summary
       {...props}

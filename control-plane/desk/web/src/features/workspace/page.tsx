@@ -34,7 +34,6 @@ import { Composer, editableTicket } from "../customer/notes";
 import { CustomerPane } from "../customer/pane";
 import { Assist, PhraseAlerts, useAssistance } from "../knowledge/assist";
 import { useOwnVoicemail, VoicemailNotice } from "./call-back";
-import { Parties } from "./parties";
 import { TestCallOffer } from "./test-call";
 
 function titleOf(item: Item, name: string) {
@@ -141,7 +140,6 @@ export function CallPanes() {
         ) : shown ? (
           <>
             <CallFacts call={call.data?.call} item={shown} />
-            {agent && item && <Parties agent={agent} item={item} />}
             <CallLog {...call.data} item={item} transcript={transcript} customer={name} />
             <div class="alerts">
               {!isOver && <TriggerAlert transcript={transcript} />}

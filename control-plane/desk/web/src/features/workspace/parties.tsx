@@ -1,5 +1,5 @@
-// Who else is in the agent's call: a consulted guest, or a customer who is being called.
-import { Button, Callout, Segmented, Status } from "ui";
+// The part of the phone's bar that says who else is in the call, and who hears the agent.
+import { Button, Callout, Segmented, type State, Status } from "ui";
 import type { Agent, Item } from "voxmesh";
 import { useUserNames } from "../../platform/api";
 import { resultName } from "../../platform/format";
@@ -38,8 +38,24 @@ function Consultation({ agent, item }: { agent: Agent; item: Item }) {
   );
 }
 
+function Consulted({ item }: { item: Item }) {
+  const name = useUserNames()(item.consulted_by);
+  const audiences: Record<string, State> = {
+    caller: { tone: "idle", word: t("Nobody hears you") },
+    guest: { tone: "busy", word: t("Only {0} hears you", name) },
+    all: { tone: "warn", word: t("The caller hears you") },
+  };
+  // A node of 0.4.0 does not say.
+  const audience = audiences[item.talks_with ?? ""];
+  return (
+    <section class="parties row" role="status">
+      {t("{0} is consulting you.", name)}
+      <b>{audience && <Status {...audience} />}</b>
+    </section>
+  );
+}
+
 export function Parties({ agent, item }: { agent: Agent; item: Item }) {
-  const nameOf = useUserNames();
   const ended = item.state === "held" && !consultationOf(item) && item.consultation?.state;
   return (
     <>
@@ -52,11 +68,7 @@ export function Parties({ agent, item }: { agent: Agent; item: Item }) {
           )}
         </Callout>
       )}
-      {item.consulted_by && (
-        <Callout tone="busy" icon="user">
-          {t("{0} is consulting you.", nameOf(item.consulted_by))}
-        </Callout>
-      )}
+      {item.consulted_by && <Consulted item={item} />}
     </>
   );
 }

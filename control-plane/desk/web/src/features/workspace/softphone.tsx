@@ -16,6 +16,7 @@ import { CallLevel } from "./level";
 import { MonitoringBar, Supervisors } from "./monitoring";
 import { Notices } from "./notices";
 import { isRinging, Offers } from "./offers";
+import { Parties } from "./parties";
 import { useParty } from "./party";
 
 function Party({ agent, item }: { agent: Agent; item: Item }) {
@@ -69,6 +70,7 @@ function DirectParty({ agent, call }: { agent: Agent; call?: CallControls }) {
 const Bar = ({ agent, item, call }: { agent: Agent; item?: Item; call?: CallControls }) => (
   <section class="softphone" aria-label={t("Phone")} data-state={item?.state ?? call?.state}>
     <Boundary>{item && <Supervisors item={item} />}</Boundary>
+    <Boundary>{item && <Parties agent={agent} item={item} />}</Boundary>
     <div class="party row">
       {item ? (
         <Boundary key={item.ticket}>

@@ -23,6 +23,22 @@ export function stateOf(item: Item) {
   return states[item.state];
 }
 
+/** Says what a ringing call is to the user `own`. */
+export function describeOffer(
+  { kind, consulted_by, transferred_by, transferred_to }: Item,
+  customer: string,
+  own: string | undefined,
+  nameOf: (id: string) => string,
+) {
+  if (kind === "callback") return t("Call-back to {0}", customer);
+  if (consulted_by) return t("{0} is consulting you about {1}", nameOf(consulted_by), customer);
+  if (own && transferred_to && transferred_to !== own)
+    return t("{0} did not take the transfer of {1}", nameOf(transferred_to), customer);
+  if (transferred_by && transferred_by !== own)
+    return t("{0} is transferring {1} to you", nameOf(transferred_by), customer);
+  return t("Incoming call from {0}", customer);
+}
+
 export const statusOf = ({ status, reason }: { status: string; reason: string | null }) => {
   const reasons: Record<string, string> = {
     missed: t("Missed offers"),

@@ -18,6 +18,9 @@ interface Row {
   state?: State;
   load?: string;
   isAbsent: boolean;
+  isAway?: boolean;
+  isOnCall?: boolean;
+  isSupervisor?: boolean;
   /** The router has no connection to this agent. */
   isDisconnected?: boolean;
 }
@@ -34,16 +37,21 @@ export function readTarget({ text }: Values): Target {
   return JSON.parse(text("target"));
 }
 
-function describeQueue({ name, open }: Schemas["Queue"], presence?: Schemas["PresenceView"]): Row {
+function describeQueue(
+  { name, open }: Schemas["Queue"],
+  presence?: Schemas["PresenceView"],
+  isCall?: boolean,
+): Row {
   const now = presence?.queues.find((queue) => queue.name === name);
   const isOpen = now?.is_open ?? open;
+  const [waiting, oldestS = 0] = isCall
+    ? [now?.waiting_calls, now?.oldest_call_s]
+    : [now?.waiting, now?.oldest_s];
   return {
     target: { queue: name },
     name,
     state: isOpen ? { tone: "ok", word: t("Open") } : { tone: "idle", word: t("Closed") },
-    load: now?.waiting
-      ? t("{0} waiting, longest {1}", now.waiting, duration(now.oldest_s * 1000))
-      : "",
+    load: waiting ? t("{0} waiting, longest {1}", waiting, duration(oldestS * 1000)) : "",
     isAbsent: !isOpen,
   };
 }
@@ -53,7 +61,7 @@ function describeColleague(
   presence?: Schemas["PresenceView"],
 ): Row {
   const target = { agent: id };
-  if (!takes_calls) return { target, name, isAbsent: false };
+  if (!takes_calls) return { target, name, isAbsent: false, isSupervisor: true };
   const now = presence?.items.find((agent) => agent.id === id);
   const status = statusOf(now ?? { status: "offline", reason: null });
   return {
@@ -62,8 +70,19 @@ function describeColleague(
     state: presence && (now?.calls ? { tone: "busy", word: t("On call") } : status),
     load: now?.conversations ? t("{0} conversations", now.conversations) : "",
     isAbsent: Boolean(presence) && (now?.status ?? "offline") === "offline",
+    isAway: now?.status === "away",
+    isOnCall: Boolean(now?.calls),
     isDisconnected: presence && !now,
   };
+}
+
+function warnOfCallTarget({ name, isOnCall, isAway, isSupervisor }: Row, how: string) {
+  if (isSupervisor)
+    return t("{0} is notified, and can join your call. Keep talking until then.", name);
+  if (!isOnCall || isAway) return undefined;
+  return how === "consult"
+    ? t("{0} is on a call, and is rung after it.", name)
+    : t("{0} is on a call. After 30 s, anybody in the queue can get the caller.", name);
 }
 
 const rank = ({ isAbsent, state }: Row) => (isAbsent ? 2 : state?.tone === "ok" ? 0 : 1);
@@ -72,6 +91,8 @@ interface TargetFieldProps {
   /** A call needs somebody now. A conversation can wait for a closed queue or an absent colleague. */
   isCall?: boolean;
   isChat?: boolean;
+  /** What happens to the call. A consultation can also ask a supervisor for help. */
+  how?: "transfer" | "consult";
   /** It lists no queues, and for a call only those who are free, and the user, can be chosen. */
   isAssignment?: boolean;
   /** Not offered. */
@@ -80,7 +101,7 @@ interface TargetFieldProps {
 
 /** A field of a form, which `readTarget` reads. While desk is down, it shows no presence. */
 export function TargetField(props: TargetFieldProps) {
-  const { isCall, isChat, isAssignment, except = me.value?.user?.id } = props;
+  const { isCall, isChat, how, isAssignment, except = me.value?.user?.id } = props;
   const { queues, colleagues } = useTargets();
   const query = useQuery("GET /v1/presence", {}, PRESENCE_INTERVAL_MS);
   const presence = query.error ? undefined : query.data;
@@ -91,9 +112,13 @@ export function TargetField(props: TargetFieldProps) {
       .filter((colleague) => colleague.id !== except && isListed(colleague))
       .map((colleague) => describeColleague(colleague, presence));
   const groups = {
-    [t("Queues")]: isAssignment ? [] : queues.map((queue) => describeQueue(queue, presence)),
+    [t("Queues")]: isAssignment
+      ? []
+      : queues.map((queue) => describeQueue(queue, presence, isCall)),
     [t("Agents")]: describe(({ takes_calls }) => takes_calls),
-    [t("Supervisors")]: describe((other) => !isCall && !other.takes_calls && canOwn(other)),
+    [t("Supervisors")]: describe(
+      (other) => (!isCall || how === "consult") && !other.takes_calls && canOwn(other),
+    ),
   };
   const fits = ({ name }: Row) =>
     name.toLocaleLowerCase().includes(words.trim().toLocaleLowerCase());
@@ -102,7 +127,7 @@ export function TargetField(props: TargetFieldProps) {
     found.length === 1 ? found[0] : found.find((row) => JSON.stringify(row.target) === chosen);
   const isOwn = ({ target }: Row) => "agent" in target && target.agent === me.value?.user?.id;
   const isUnfit = (row: Row) => {
-    if (!isCall || !isAssignment) return isCall && row.isAbsent;
+    if (!isCall || !isAssignment) return isCall && (row.isAbsent || row.isAway);
     const tone = row.state?.tone ?? "ok";
     // Assigning a call to oneself sets the status.
     return isOwn(row) ? tone === "busy" : tone !== "ok";
@@ -119,6 +144,7 @@ export function TargetField(props: TargetFieldProps) {
         ].join(" ");
       return selected && isOwn(selected) && isAway && t("Your status becomes Available.");
     }
+    if (how && selected) return warnOfCallTarget(selected, how);
     if (isCall || !selected || !("agent" in selected.target)) return undefined;
     // An outsourced agent learns nobody's presence.
     if (me.value?.user?.rights.is_outsourced) return undefined;

@@ -364,7 +364,9 @@ impl Program {
         self.close_ticket(&Exit::Transfer(to.clone()));
         let Some(queueing) = &mut self.queueing else { return };
         queueing.saved.current.ticket.transferred_by.clone_from(&queueing.saved.agent);
+        queueing.saved.current.ticket.transferred_to = None;
         let ticket = queueing.saved.current.ticket.clone();
+        let priority_s = ticket.head_start_at(entered_at);
         let ticket = Ticket { entered_at, last_agent: None, agent: None, ..ticket };
         match to {
             TransferTarget::Queue(queue) => {
@@ -372,7 +374,9 @@ impl Program {
             }
             // The agent is wanted even if the queue is closed or full.
             TransferTarget::Agent(agent) => {
-                self.replace_ticket(Ticket { agent: Some(agent), ..ticket }, true, 0)
+                let transferred_to = Some(agent.clone());
+                let ticket = Ticket { agent: Some(agent), transferred_to, priority_s, ..ticket };
+                self.replace_ticket(ticket, true, 0)
             }
             TransferTarget::Number(number) => {
                 queueing.saved.is_forwarded = true;

@@ -12,6 +12,18 @@ use crate::document::Target;
 use crate::job::Reason;
 use crate::program::Program;
 
+impl SavedTicket {
+    /// Returns whom the agent talks with during a consultation.
+    pub(super) fn audience(&self) -> Option<Audience> {
+        let is_guest_held = self.current.parties.live_consultation()?.held;
+        Some(match self.current.state {
+            _ if is_guest_held => Audience::Caller,
+            CallState::Active { .. } => Audience::All,
+            _ => Audience::Guest,
+        })
+    }
+}
+
 impl Program {
     pub(super) fn consultation_ticket_id(&self) -> Option<&str> {
         Some(&self.saved_ticket()?.consulted.as_ref()?.current.ticket.id)
@@ -42,6 +54,7 @@ impl Program {
         let state = PartyState::Waiting;
         saved.current.parties.consultation =
             Some(Consultation { to: to.clone(), state, agent: None, held: false });
+        let priority_s = saved.current.ticket.head_start_at(entered_at);
         let ticket = Ticket {
             entered_at,
             last_agent: None,
@@ -49,13 +62,14 @@ impl Program {
             kind: TicketKind::Consultation,
             consulted_by: saved.agent.clone(),
             transferred_by: None,
+            transferred_to: None,
             auto_answer: Some(false),
             ..saved.current.ticket.clone()
         };
         match to {
             TransferTarget::Queue(queue) => self.queue_consultation(Ticket { queue, ..ticket }),
             TransferTarget::Agent(agent) => {
-                self.queue_consultation(Ticket { agent: Some(agent), ..ticket })
+                self.queue_consultation(Ticket { agent: Some(agent), priority_s, ..ticket })
             }
             TransferTarget::Number(number) => {
                 let target = Target::read_phone(&number).map_err(|why| format!("the number {why}"));

@@ -213,10 +213,13 @@ impl Program {
         if queueing.saved.is_forwarded {
             return;
         }
+        let audience = queueing.saved.audience();
         for saved in [&queueing.saved].into_iter().chain(queueing.saved.consulted.as_deref()) {
             let mut ticket = Box::new(saved.current.clone());
             ticket.answered_at = saved.answered_at;
             ticket.capture = Some(capture);
+            ticket.parties.talks_with =
+                audience.filter(|_| ticket.ticket.kind == TicketKind::Consultation);
             if (self.suspended || queueing.callback.is_some()) && ticket.state == CallState::Waiting
             {
                 ticket.state = CallState::Suspended;

@@ -82,6 +82,7 @@ impl Program {
             agent: None,
             kind: TicketKind::Inbound,
             transferred_by: None,
+            transferred_to: None,
             auto_answer: Some(false),
             ..current.ticket
         };

@@ -1,5 +1,6 @@
 //! A router with well-behaved programs and recorded sockets, and the scenarios that use it.
 
+mod blending;
 mod calls;
 mod guests;
 mod manual;

@@ -11,6 +11,8 @@ struct Reference<'a> {
     agents: Vec<(&'a Agent, Vec<&'a str>)>,
     /// The indexes of the agents who were just offered something.
     ringing: Vec<usize>,
+    /// The calls that have found no agent.
+    callers: Vec<&'a Entry>,
 }
 
 /// Returns the offers that the router must make now, as tickets and agents.
@@ -24,6 +26,7 @@ pub(super) fn offers(router: &Router) -> BTreeMap<String, String> {
         unix_ms: router.clock.unix_ms,
         agents: agents.collect(),
         ringing: Vec::new(),
+        callers: Vec::new(),
     };
     let mut waiting: Vec<_> = router.tickets.iter().filter(|entry| entry.is_offerable()).collect();
     waiting.sort_by_key(|entry| {
@@ -39,14 +42,16 @@ pub(super) fn offers(router: &Router) -> BTreeMap<String, String> {
             let (agent, channels) = &mut reference.agents[index];
             channels.push(&entry.ticket.channel);
             offers.insert(entry.ticket.id.clone(), agent.name.to_string());
+        } else if entry.ticket.channel == "voice" {
+            reference.callers.push(entry);
         }
     }
     offers
 }
 
 impl Reference<'_> {
-    fn choose(&self, entry: &Entry) -> Option<usize> {
-        let ticket = &*entry.ticket;
+    /// Returns each open step's number with each of its agents.
+    fn eligible(&self, ticket: &Ticket) -> Vec<(usize, usize)> {
         let queue = &self.centre.queues[&ticket.queue];
         let waited_s = (self.unix_ms - ticket.entered_at) / 1_000;
         let mut is_staffed = false;
@@ -61,6 +66,14 @@ impl Reference<'_> {
                 }
             }
         }
+        eligible
+    }
+
+    fn choose(&self, entry: &Entry) -> Option<usize> {
+        let ticket = &*entry.ticket;
+        let queue = &self.centre.queues[&ticket.queue];
+        let waited_s = (self.unix_ms - ticket.entered_at) / 1_000;
+        let mut eligible = self.eligible(ticket);
         let is_last =
             |index: usize| ticket.last_agent.as_deref() == Some(&self.agents[index].0.name);
         if waited_s < queue.last_agent_seconds().into()
@@ -69,7 +82,8 @@ impl Reference<'_> {
         {
             eligible.retain(|(_, index)| is_last(*index));
         }
-        eligible.retain(|(_, index)| self.is_free(*index, &ticket.channel));
+        eligible
+            .retain(|(_, index)| self.is_free(*index, ticket) && !self.is_awaited(*index, ticket));
         let best = eligible.into_iter().min_by_key(|(number, index)| {
             let (agent, channels) = &self.agents[*index];
             (*number, channels.len(), agent.idle_since, &agent.name)
@@ -82,7 +96,23 @@ impl Reference<'_> {
         step.calendar.is_empty() || (step.calendar == "morning") == is_morning
     }
 
-    fn is_free(&self, index: usize, channel: &str) -> bool {
+    fn is_blocked(&self, index: usize, channel: &str) -> bool {
+        self.agents[index].1.iter().any(|held| self.centre.blocks(held, channel))
+    }
+
+    fn is_awaited(&self, index: usize, ticket: &Ticket) -> bool {
+        let awaits = |caller: &&Entry| {
+            caller.ticket.entered_at < ticket.entered_at
+                && self.eligible(&caller.ticket).iter().any(|(_, agent)| *agent == index)
+        };
+        self.centre.blocks(&ticket.channel, "voice")
+            && self.is_blocked(index, "voice")
+            && !self.agents[index].1.contains(&"voice")
+            && self.callers.iter().any(awaits)
+    }
+
+    fn is_free(&self, index: usize, ticket: &Ticket) -> bool {
+        let channel = ticket.channel.as_str();
         let (agent, channels) = &self.agents[index];
         let capacity = agent.claims.as_ref().unwrap().capacity[channel] as usize;
         let is_ringing = self.ringing.contains(&index)
@@ -91,7 +121,7 @@ impl Reference<'_> {
             && (channel == "voice" || !is_ringing)
             && agent.paused_until.is_none()
             && channels.iter().filter(|held| **held == channel).count() < capacity
-            && !channels.iter().any(|held| self.centre.blocks(held, channel))
+            && (ticket.transferred_by.is_some() || !self.is_blocked(index, channel))
     }
 }
 
@@ -99,9 +129,10 @@ fn fits(agent: &Agent, ticket: &Ticket, step: &QueueStep) -> bool {
     let Some(claims) = &agent.claims else { return false };
     let level = |skill: &str| claims.skills.get(skill).copied().unwrap_or(0);
     let speaks = ticket.language.as_ref().is_none_or(|code| level(&format!("lang.{code}")) > 0);
+    let fits_step = step.skills.iter().all(|(skill, least)| level(skill) >= *least)
+        && (speaks || step.any_language);
     agent.status == Status::Available
         && claims.capacity[&ticket.channel] > 0
-        && step.skills.iter().all(|(skill, least)| level(skill) >= *least)
+        && ticket.agent.as_ref().map_or(fits_step, |name| *name == *agent.name)
         && ticket.require.iter().all(|skill| level(skill) > 0)
-        && (speaks || step.any_language)
 }

@@ -375,6 +375,7 @@ export const catalogue: Catalogue = {
   "For example: {0}": "مثال: {0}",
   "For its address. If you leave it empty, it is made from the title.":
     "يُستخدم في الرابط. إذا تركته فارغًا، يُنشأ من العنوان.",
+  "For you, from {0}": "لك، من {0}",
   "Forbidden phrases": "العبارات المحظورة",
   Forecast: "التوقعات",
   "Forgot your password?": "هل نسيت كلمة المرور؟",
@@ -1264,6 +1265,7 @@ export const catalogue: Catalogue = {
   "{0} answers": "الإجابات: {0}",
   "{0} approved: {1}": "وافق {0}: {1}",
   "{0} articles were created and {1} updated.": "المقالات المنشأة: {0}، والمحدّثة: {1}.",
+  "{0} asks you to join their call.": "يطلب منك {0} الانضمام إلى مكالمته.",
   "{0} assigned {1} to you.": "أسند {0} إليك {1}.",
   "{0} belongs to a person who has refused calls.": "{0} يخص شخصًا رفض المكالمات.",
   "{0} called the customer: {1}": "اتصل {0} بالعميل: {1}",
@@ -1271,6 +1273,7 @@ export const catalogue: Catalogue = {
   "{0} contacts were created and {1} updated.": "جهات الاتصال المنشأة: {0}، والمحدّثة: {1}.",
   "{0} conversations": "المحادثات: {0}",
   "{0} did not answer.": "لم يرد {0}.",
+  "{0} did not take the transfer of {1}": "لم يستلم {0} تحويل {1}",
   "{0} done": "المنجَز: {0}",
   "{0} forwarded it as #{1}.": "أعاد {0} توجيهها برقم #{1}.",
   "{0} gets a login link that works for three days.": "سيصل إلى {0} رابط دخول صالح لثلاثة أيام.",
@@ -1286,6 +1289,11 @@ export const catalogue: Catalogue = {
   "{0} is not a number that this phone can reach.": "{0} ليس رقمًا يمكن لهذا الهاتف الوصول إليه.",
   "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.":
     "{0} غير متصل بصفة وكيل، لذا قد تعود الدردشة المفتوحة إلى قائمة انتظارها. لطلب المساعدة، أشر إليه في ملاحظة.",
+  "{0} is notified, and can join your call. Keep talking until then.":
+    "سيتلقى {0} إشعارًا ويمكنه الانضمام إلى مكالمتك. واصل الحديث حتى ذلك الحين.",
+  "{0} is on a call, and is rung after it.": "{0} في مكالمة، وسيرن هاتفه بعدها.",
+  "{0} is on a call. After 30 s, anybody in the queue can get the caller.":
+    "{0} في مكالمة. بعد 30 ثانية يمكن لأي موظف في قائمة الانتظار استلام المتصل.",
   "{0} is on a do-not-call list: {1}.": "{0} مدرج في قائمة عدم الاتصال: {1}.",
   "{0} is transferring {1} to you": "{0} يحوّل {1} إليك",
   "{0} is typing": "{0} يكتب",

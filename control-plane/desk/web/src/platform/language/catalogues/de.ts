@@ -384,6 +384,7 @@ export const catalogue: Catalogue = {
   "For example: {0}": "Zum Beispiel: {0}",
   "For its address. If you leave it empty, it is made from the title.":
     "Für die Adresse. Bleibt er leer, wird er aus dem Titel gebildet.",
+  "For you, from {0}": "Für Sie, von {0}",
   "Forbidden phrases": "Verbotene Formulierungen",
   Forecast: "Prognose",
   "Forgot your password?": "Passwort vergessen?",
@@ -1304,6 +1305,7 @@ export const catalogue: Catalogue = {
   "{0} answers": "{0} {0, plural, one {Antwort} other {Antworten}}",
   "{0} approved: {1}": "{0} hat genehmigt: {1}",
   "{0} articles were created and {1} updated.": "{0} Artikel erstellt und {1} aktualisiert.",
+  "{0} asks you to join their call.": "{0} bittet Sie, sich ins Gespräch einzuschalten.",
   "{0} assigned {1} to you.": "{0} hat Ihnen {1} zugewiesen.",
   "{0} belongs to a person who has refused calls.":
     "{0} gehört einer Person, die Anrufen widersprochen hat.",
@@ -1313,6 +1315,7 @@ export const catalogue: Catalogue = {
     "{0} {0, plural, one {Kontakt} other {Kontakte}} erstellt und {1} aktualisiert.",
   "{0} conversations": "{0} {0, plural, one {Konversation} other {Konversationen}}",
   "{0} did not answer.": "{0} hat nicht angenommen.",
+  "{0} did not take the transfer of {1}": "{0} hat die Weiterleitung von {1} nicht angenommen",
   "{0} done": "{0} erledigt",
   "{0} forwarded it as #{1}.": "{0} hat sie als #{1} weitergeleitet.",
   "{0} gets a login link that works for three days.":
@@ -1332,6 +1335,11 @@ export const catalogue: Catalogue = {
     "{0} ist keine Nummer, die dieses Telefon erreichen kann.",
   "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.":
     "{0} ist nicht als Agent verbunden, daher kann ein offener Chat in die Warteschlange zurückkehren. Um Hilfe zu erbitten, erwähnen Sie die Person in einer Notiz.",
+  "{0} is notified, and can join your call. Keep talking until then.":
+    "{0} wird benachrichtigt und kann sich zuschalten. Sprechen Sie bis dahin weiter.",
+  "{0} is on a call, and is rung after it.": "{0} telefoniert und wird danach angerufen.",
+  "{0} is on a call. After 30 s, anybody in the queue can get the caller.":
+    "{0} telefoniert. Nach 30 s kann jeder in der Warteschlange den Anrufer erhalten.",
   "{0} is on a do-not-call list: {1}.": "{0} steht auf einer Sperrliste: {1}.",
   "{0} is transferring {1} to you": "{0} stellt {1} zu Ihnen durch",
   "{0} is typing": "{0} schreibt",

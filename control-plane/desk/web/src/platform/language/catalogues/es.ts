@@ -380,6 +380,7 @@ export const catalogue: Catalogue = {
   "For example: {0}": "Por ejemplo: {0}",
   "For its address. If you leave it empty, it is made from the title.":
     "Para su dirección. Si lo deja vacío, se crea a partir del título.",
+  "For you, from {0}": "Para usted, de {0}",
   "Forbidden phrases": "Frases prohibidas",
   Forecast: "Previsión",
   "Forgot your password?": "¿Olvidó su contraseña?",
@@ -1290,6 +1291,7 @@ export const catalogue: Catalogue = {
   "{0} answers": "{0} {0, plural, one {respuesta} many {respuestas} other {respuestas}}",
   "{0} approved: {1}": "{0} aprobó: {1}",
   "{0} articles were created and {1} updated.": "Artículos creados: {0}. Actualizados: {1}.",
+  "{0} asks you to join their call.": "{0} le pide que se una a su llamada.",
   "{0} assigned {1} to you.": "{0} le asignó {1}.",
   "{0} belongs to a person who has refused calls.":
     "{0} pertenece a una persona que ha rechazado las llamadas.",
@@ -1300,6 +1302,7 @@ export const catalogue: Catalogue = {
   "{0} conversations":
     "{0} {0, plural, one {conversación} many {conversaciones} other {conversaciones}}",
   "{0} did not answer.": "{0} no contestó.",
+  "{0} did not take the transfer of {1}": "{0} no atendió la transferencia de {1}",
   "{0} done": "{0} {0, plural, one {terminada} many {terminadas} other {terminadas}}",
   "{0} forwarded it as #{1}.": "{0} la reenvió como #{1}.",
   "{0} gets a login link that works for three days.":
@@ -1318,6 +1321,11 @@ export const catalogue: Catalogue = {
   "{0} is not a number that this phone can reach.": "Este teléfono no puede llamar al número {0}.",
   "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.":
     "{0} no tiene conexión como agente, así que un chat abierto puede volver a su cola. Para pedir ayuda, mencione a esta persona en una nota.",
+  "{0} is notified, and can join your call. Keep talking until then.":
+    "{0} recibe un aviso y puede unirse a su llamada. Siga hablando hasta entonces.",
+  "{0} is on a call, and is rung after it.": "{0} está en una llamada, y se le llamará después.",
+  "{0} is on a call. After 30 s, anybody in the queue can get the caller.":
+    "{0} está en una llamada. Tras 30 s, cualquier agente de la cola puede recibir la llamada.",
   "{0} is on a do-not-call list: {1}.": "{0} está en una lista de exclusión: {1}.",
   "{0} is transferring {1} to you": "{0} le transfiere a {1}",
   "{0} is typing": "{0} está escribiendo",

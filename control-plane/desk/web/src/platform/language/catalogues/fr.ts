@@ -382,6 +382,7 @@ export const catalogue: Catalogue = {
   "For example: {0}": "Par exemple : {0}",
   "For its address. If you leave it empty, it is made from the title.":
     "Pour son adresse. S’il reste vide, il est tiré du titre.",
+  "For you, from {0}": "Pour vous, de {0}",
   "Forbidden phrases": "Phrases interdites",
   Forecast: "Prévision",
   "Forgot your password?": "Mot de passe oublié ?",
@@ -1297,6 +1298,7 @@ export const catalogue: Catalogue = {
   "{0} answers": "{0} {0, plural, one {réponse} many {réponses} other {réponses}}",
   "{0} approved: {1}": "{0} a approuvé : {1}",
   "{0} articles were created and {1} updated.": "Articles créés : {0}. Mis à jour : {1}.",
+  "{0} asks you to join their call.": "{0} vous demande de rejoindre son appel.",
   "{0} assigned {1} to you.": "{0} vous a attribué {1}.",
   "{0} belongs to a person who has refused calls.":
     "{0} appartient à une personne qui a refusé les appels.",
@@ -1306,6 +1308,7 @@ export const catalogue: Catalogue = {
   "{0} conversations":
     "{0} {0, plural, one {conversation} many {conversations} other {conversations}}",
   "{0} did not answer.": "{0} n’a pas répondu.",
+  "{0} did not take the transfer of {1}": "{0} n’a pas pris le transfert de {1}",
   "{0} done": "Terminés : {0}",
   "{0} forwarded it as #{1}.": "{0} l’a fait suivre dans #{1}.",
   "{0} gets a login link that works for three days.":
@@ -1326,6 +1329,11 @@ export const catalogue: Catalogue = {
     "{0} n’est pas un numéro joignable depuis ce téléphone.",
   "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.":
     "{0} n’est pas connecté comme agent : un chat ouvert peut donc retourner dans sa file. Pour demander de l’aide, mentionnez cette personne dans une note.",
+  "{0} is notified, and can join your call. Keep talking until then.":
+    "{0} reçoit une notification et peut rejoindre votre appel. Continuez à parler en attendant.",
+  "{0} is on a call, and is rung after it.": "{0} est en ligne, et son téléphone sonnera ensuite.",
+  "{0} is on a call. After 30 s, anybody in the queue can get the caller.":
+    "{0} est en ligne. Après 30 s, tout agent de la file peut recevoir l’appelant.",
   "{0} is on a do-not-call list: {1}.": "{0} figure sur une liste d’opposition : {1}.",
   "{0} is transferring {1} to you": "{0} vous transfère {1}",
   "{0} is typing": "{0} écrit",

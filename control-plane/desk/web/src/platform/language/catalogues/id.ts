@@ -379,6 +379,7 @@ export const catalogue: Catalogue = {
   "For example: {0}": "Contoh: {0}",
   "For its address. If you leave it empty, it is made from the title.":
     "Untuk alamatnya. Jika dikosongkan, dibuat dari judul.",
+  "For you, from {0}": "Untuk Anda, dari {0}",
   "Forbidden phrases": "Frasa terlarang",
   Forecast: "Prakiraan",
   "Forgot your password?": "Lupa kata sandi?",
@@ -1283,6 +1284,7 @@ export const catalogue: Catalogue = {
   "{0} answers": "{0} jawaban",
   "{0} approved: {1}": "{0} menyetujui: {1}",
   "{0} articles were created and {1} updated.": "{0} artikel dibuat dan {1} diperbarui.",
+  "{0} asks you to join their call.": "{0} meminta Anda bergabung ke panggilannya.",
   "{0} assigned {1} to you.": "{0} menugaskan {1} kepada Anda.",
   "{0} belongs to a person who has refused calls.": "{0} milik orang yang menolak ditelepon.",
   "{0} called the customer: {1}": "{0} menelepon pelanggan: {1}",
@@ -1290,6 +1292,7 @@ export const catalogue: Catalogue = {
   "{0} contacts were created and {1} updated.": "{0} kontak dibuat dan {1} diperbarui.",
   "{0} conversations": "{0} percakapan",
   "{0} did not answer.": "{0} tidak menjawab.",
+  "{0} did not take the transfer of {1}": "{0} tidak menerima pengalihan {1}",
   "{0} done": "{0} selesai",
   "{0} forwarded it as #{1}.": "{0} meneruskannya sebagai #{1}.",
   "{0} gets a login link that works for three days.":
@@ -1309,6 +1312,11 @@ export const catalogue: Catalogue = {
     "{0} bukan nomor yang dapat dihubungi telepon ini.",
   "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.":
     "{0} tidak tersambung sebagai agen, sehingga chat yang terbuka dapat kembali ke antreannya. Untuk meminta bantuan, sebut namanya dalam catatan.",
+  "{0} is notified, and can join your call. Keep talking until then.":
+    "{0} akan diberi tahu dan dapat bergabung ke panggilan Anda. Teruslah berbicara sampai saat itu.",
+  "{0} is on a call, and is rung after it.": "{0} sedang menelepon, dan akan dihubungi setelahnya.",
+  "{0} is on a call. After 30 s, anybody in the queue can get the caller.":
+    "{0} sedang menelepon. Setelah 30 detik, agen mana pun di antrean dapat menerima penelepon.",
   "{0} is on a do-not-call list: {1}.": "{0} ada dalam daftar jangan-telepon: {1}.",
   "{0} is transferring {1} to you": "{0} mengalihkan {1} kepada Anda",
   "{0} is typing": "{0} sedang mengetik",

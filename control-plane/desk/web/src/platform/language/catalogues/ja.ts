@@ -377,6 +377,7 @@ export const catalogue: Catalogue = {
   "For example: {0}": "例：{0}",
   "For its address. If you leave it empty, it is made from the title.":
     "URL に使われます。空欄の場合はタイトルから作成されます。",
+  "For you, from {0}": "{0}からあなた宛て",
   "Forbidden phrases": "禁止フレーズ",
   Forecast: "予測",
   "Forgot your password?": "パスワードをお忘れですか？",
@@ -1279,6 +1280,7 @@ export const catalogue: Catalogue = {
   "{0} answers": "回答{0}件",
   "{0} approved: {1}": "{0}が承認：{1}",
   "{0} articles were created and {1} updated.": "記事を{0}件作成し、{1}件更新しました。",
+  "{0} asks you to join their call.": "{0}が通話への参加を求めています。",
   "{0} assigned {1} to you.": "{0}が{1}をあなたに割り当てました。",
   "{0} belongs to a person who has refused calls.": "{0}は、架電を拒否している方の番号です。",
   "{0} called the customer: {1}": "{0}が顧客に発信：{1}",
@@ -1286,6 +1288,7 @@ export const catalogue: Catalogue = {
   "{0} contacts were created and {1} updated.": "連絡先を{0}件作成し、{1}件更新しました。",
   "{0} conversations": "会話{0}件",
   "{0} did not answer.": "{0}は応答しませんでした。",
+  "{0} did not take the transfer of {1}": "{0}は{1}の転送に応答しませんでした",
   "{0} done": "完了{0}件",
   "{0} forwarded it as #{1}.": "{0}が#{1}として転送しました。",
   "{0} gets a login link that works for three days.":
@@ -1305,6 +1308,11 @@ export const catalogue: Catalogue = {
     "{0}は、この電話から発信できる番号ではありません。",
   "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.":
     "{0}はエージェントとして接続していないため、対応中のチャットがキューに戻る場合があります。支援を求めるには、メモでメンションしてください。",
+  "{0} is notified, and can join your call. Keep talking until then.":
+    "{0}に通知され、通話に参加できます。それまで通話を続けてください。",
+  "{0} is on a call, and is rung after it.": "{0}は通話中です。終了後に呼び出します。",
+  "{0} is on a call. After 30 s, anybody in the queue can get the caller.":
+    "{0}は通話中です。30秒後は、キューの他の担当者にも着信します。",
   "{0} is on a do-not-call list: {1}.": "{0}は発信禁止リストに登録されています：{1}。",
   "{0} is transferring {1} to you": "{0}から{1}の通話の転送",
   "{0} is typing": "{0}が入力中",

@@ -380,6 +380,7 @@ export const catalogue: Catalogue = {
   "For example: {0}": "Por exemplo: {0}",
   "For its address. If you leave it empty, it is made from the title.":
     "Para o endereço. Se ficar vazio, é criado a partir do título.",
+  "For you, from {0}": "Para você, de {0}",
   "Forbidden phrases": "Frases proibidas",
   Forecast: "Previsão",
   "Forgot your password?": "Esqueceu sua senha?",
@@ -1289,6 +1290,7 @@ export const catalogue: Catalogue = {
   "{0} answers": "{0} {0, plural, one {resposta} many {respostas} other {respostas}}",
   "{0} approved: {1}": "{0} aprovou: {1}",
   "{0} articles were created and {1} updated.": "Artigos criados: {0}. Atualizados: {1}.",
+  "{0} asks you to join their call.": "{0} pede que você entre na chamada.",
   "{0} assigned {1} to you.": "{0} atribuiu {1} a você.",
   "{0} belongs to a person who has refused calls.":
     "{0} pertence a uma pessoa que recusou chamadas.",
@@ -1297,6 +1299,7 @@ export const catalogue: Catalogue = {
   "{0} contacts were created and {1} updated.": "Contatos criados: {0}. Atualizados: {1}.",
   "{0} conversations": "{0} {0, plural, one {conversa} many {conversas} other {conversas}}",
   "{0} did not answer.": "{0} não atendeu.",
+  "{0} did not take the transfer of {1}": "{0} não atendeu a transferência de {1}",
   "{0} done": "Concluídas: {0}",
   "{0} forwarded it as #{1}.": "{0} a encaminhou como #{1}.",
   "{0} gets a login link that works for three days.":
@@ -1316,6 +1319,12 @@ export const catalogue: Catalogue = {
     "{0} não é um número para o qual este telefone possa ligar.",
   "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.":
     "{0} não está online como agente, por isso um chat aberto pode voltar à fila. Para pedir ajuda, mencione essa pessoa em uma nota.",
+  "{0} is notified, and can join your call. Keep talking until then.":
+    "{0} recebe um aviso e pode entrar na sua chamada. Continue falando até lá.",
+  "{0} is on a call, and is rung after it.":
+    "{0} está em uma chamada, e o telefone tocará depois dela.",
+  "{0} is on a call. After 30 s, anybody in the queue can get the caller.":
+    "{0} está em uma chamada. Após 30 s, qualquer agente da fila pode receber a chamada.",
   "{0} is on a do-not-call list: {1}.": "{0} está em uma lista Não Perturbe: {1}.",
   "{0} is transferring {1} to you": "{0} está transferindo {1} para você",
   "{0} is typing": "{0} está digitando",

@@ -369,6 +369,7 @@ export const catalogue: Catalogue = {
   "For example: {0}": "例如：{0}",
   "For its address. If you leave it empty, it is made from the title.":
     "用于网址。留空则根据标题生成。",
+  "For you, from {0}": "{0} 转给你",
   "Forbidden phrases": "禁用语",
   Forecast: "预测",
   "Forgot your password?": "忘记密码？",
@@ -1245,6 +1246,7 @@ export const catalogue: Catalogue = {
   "{0} answers": "{0} 份评价",
   "{0} approved: {1}": "{0} 已批准：{1}",
   "{0} articles were created and {1} updated.": "已创建 {0} 篇文章，更新 {1} 篇。",
+  "{0} asks you to join their call.": "{0} 请你加入通话。",
   "{0} assigned {1} to you.": "{0} 将 {1} 分配给了您。",
   "{0} belongs to a person who has refused calls.": "{0} 的机主已拒绝来电。",
   "{0} called the customer: {1}": "{0} 致电客户：{1}",
@@ -1252,6 +1254,7 @@ export const catalogue: Catalogue = {
   "{0} contacts were created and {1} updated.": "已创建 {0} 个联系人，更新 {1} 个。",
   "{0} conversations": "{0} 个会话",
   "{0} did not answer.": "{0} 无人接听。",
+  "{0} did not take the transfer of {1}": "{0} 未接听 {1} 的转接",
   "{0} done": "已完成 {0}",
   "{0} forwarded it as #{1}.": "{0} 已将其转发为 #{1}。",
   "{0} gets a login link that works for three days.": "{0} 将收到一个三天内有效的登录链接。",
@@ -1267,6 +1270,11 @@ export const catalogue: Catalogue = {
   "{0} is not a number that this phone can reach.": "此电话无法拨通号码 {0}。",
   "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.":
     "{0} 未以坐席身份连接，进行中的聊天可能会退回队列。如需协助，请在备注中提及对方。",
+  "{0} is notified, and can join your call. Keep talking until then.":
+    "{0} 会收到通知，并可加入你的通话。在此之前请继续通话。",
+  "{0} is on a call, and is rung after it.": "{0} 正在通话，结束后才会响铃。",
+  "{0} is on a call. After 30 s, anybody in the queue can get the caller.":
+    "{0} 正在通话。30 秒后，队列中的任何坐席都可接听该来电。",
   "{0} is on a do-not-call list: {1}.": "{0} 在免打扰名单中：{1}。",
   "{0} is transferring {1} to you": "{0} 将 {1} 转接给你",
   "{0} is typing": "{0} 正在输入",

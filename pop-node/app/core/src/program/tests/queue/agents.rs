@@ -236,7 +236,23 @@ fn a_transfer_to_an_agent_falls_back_to_the_queue() {
     let mut declined = transferred();
     declined.offer(2, "ben");
     declined.order(Order::Withdraw { offer: 2 });
-    assert_eq!([busy, missed, declined].map(|call| call.ticket().ticket.agent), [None, None, None]);
+    for call in [busy, missed, declined] {
+        let ticket = call.ticket().ticket;
+        assert_eq!((ticket.agent, ticket.transferred_to.as_deref()), (None, Some("ben")));
+    }
+}
+
+#[test]
+fn a_ticket_for_a_colleague_has_the_callers_place() {
+    let to = TransferTarget::Agent("ben".into());
+    for order in [Order::Transfer { to: to.clone() }, Order::Consult { to }] {
+        let mut call = Call::talking(PLAIN);
+        let first = call.ticket().ticket;
+        call.order(order);
+        let next = call.ticket().ticket;
+        assert!(next.is_for_colleague() && next.priority_s > 0);
+        assert_eq!(u64::from(next.priority_s), (next.entered_at - first.entered_at) / 1_000);
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! What the simulation of rooms leaves out: events, recordings, the tickets of a take-over, and Callback.
 
 use super::*;
-use crate::centre::{Capture, MonitorMode};
+use crate::centre::{Audience, Capture, MonitorMode, TransferTarget};
 use crate::job::{Fault, Reason};
 
 const CALLBACK: &str = "<Callback url='/store' action='/thanks'/>";
@@ -24,6 +24,18 @@ impl Call {
             _ => None,
         });
         self.send_input(Input::Report(job.unwrap(), report));
+    }
+}
+
+#[test]
+fn a_consulted_agent_learns_who_hears() {
+    let mut call = Call::talking(PLAIN);
+    let ticket = call.ticket().ticket.id;
+    call.order(Order::Consult { to: TransferTarget::Agent("ben".into()) });
+    assert_eq!(call.ticket().parties.talks_with, Some(Audience::Guest));
+    for with in [Audience::All, Audience::Caller, Audience::Guest] {
+        call.send_input(Input::Order { ticket: ticket.clone(), order: Order::Talk { with } });
+        assert_eq!(call.ticket().parties.talks_with, Some(with));
     }
 }
 

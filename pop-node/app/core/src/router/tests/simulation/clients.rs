@@ -128,7 +128,10 @@ impl World {
     fn arrive(&mut self) {
         let random = &mut self.random;
         let channel = ["voice", "voice", "voice", "chat", "chat", "email"][random.below(6)];
+        let is_transfer = channel == "voice" && random.percent(15);
         let fields = json!({
+            "agent": is_transfer.then_some("agent0"),
+            "transferred_by": is_transfer.then_some("agent1"),
             "queue": if random.percent(70) { "support" } else { "sales" },
             "channel": channel,
             "priority_s": random.below(3) * 4,
