@@ -1214,6 +1214,7 @@ export const catalogue: Catalogue = {
   "When it is sent": "وقت الإرسال",
   "When you send: {0}": "عند الإرسال: {0}",
   Whisper: "همس",
+  "While a conversation is offered to you.": "ما دامت هناك محادثة معروضة عليك.",
   "With the bot": "لدى البوت",
   "With translation, you speak": "لغتك عند الترجمة",
   "Withdraw this reply": "سحب هذا الرد",

@@ -1236,6 +1236,7 @@ export const catalogue: Catalogue = {
   "When it is sent": "Al enviarse",
   "When you send: {0}": "Al enviar: {0}",
   Whisper: "Susurrar",
+  "While a conversation is offered to you.": "Mientras se le ofrece una conversación.",
   "With the bot": "Con el bot",
   "With translation, you speak": "Con traducción, usted habla",
   "Withdraw this reply": "Retirar esta respuesta",

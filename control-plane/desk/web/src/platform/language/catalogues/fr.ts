@@ -1241,6 +1241,7 @@ export const catalogue: Catalogue = {
   "When it is sent": "À l’envoi",
   "When you send: {0}": "À l’envoi : {0}",
   Whisper: "Chuchoter",
+  "While a conversation is offered to you.": "Tant qu’une conversation vous est proposée.",
   "With the bot": "Avec le bot",
   "With translation, you speak": "Avec la traduction, vous parlez",
   "Withdraw this reply": "Retirer cette réponse",

@@ -1228,6 +1228,7 @@ export const catalogue: Catalogue = {
   "When it is sent": "Saat dikirim",
   "When you send: {0}": "Saat Anda mengirim: {0}",
   Whisper: "Bisikkan",
+  "While a conversation is offered to you.": "Selama ada percakapan yang ditawarkan kepada Anda.",
   "With the bot": "Ditangani bot",
   "With translation, you speak": "Bahasa Anda saat diterjemahkan",
   "Withdraw this reply": "Tarik balasan ini",

@@ -1226,6 +1226,7 @@ export const catalogue: Catalogue = {
   "When it is sent": "送信時の動作",
   "When you send: {0}": "送信時：{0}",
   Whisper: "ささやき",
+  "While a conversation is offered to you.": "会話の割り当てに応答するまで。",
   "With the bot": "ボット対応中",
   "With translation, you speak": "翻訳時の自分の言語",
   "Withdraw this reply": "この返信を取り消す",

@@ -1234,6 +1234,7 @@ export const catalogue: Catalogue = {
   "When it is sent": "Quando é enviado",
   "When you send: {0}": "Ao enviar: {0}",
   Whisper: "Sussurrar",
+  "While a conversation is offered to you.": "Enquanto uma conversa é oferecida a você.",
   "With the bot": "Com o bot",
   "With translation, you speak": "Com tradução, você fala",
   "Withdraw this reply": "Retirar esta resposta",

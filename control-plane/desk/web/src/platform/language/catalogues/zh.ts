@@ -1195,6 +1195,7 @@ export const catalogue: Catalogue = {
   "When it is sent": "发送时",
   "When you send: {0}": "发送时：{0}",
   Whisper: "耳语",
+  "While a conversation is offered to you.": "有会话正在分配给您。",
   "With the bot": "机器人处理中",
   "With translation, you speak": "翻译时你使用的语言",
   "Withdraw this reply": "撤回这条回复",
