@@ -283,7 +283,7 @@ export function Calls({ isCurrent }: { isCurrent: boolean }) {
   const now = agent?.now() ?? local;
   const colleagueOf = useUserNames();
   const isLate = ({ kind, queue, entered_at }: Waiting) =>
-    kind !== "consultation" &&
+    kind === "inbound" &&
     now - entered_at > 1000 * (queues.find(({ name }) => name === queue)?.target_s ?? Infinity);
   return (
     <>

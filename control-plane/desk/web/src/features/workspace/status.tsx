@@ -48,9 +48,9 @@ async function returnToQueues(chats: Item[], expected_agent: string) {
 }
 
 function Load({ agent, user }: { agent?: Agent; user: Schemas["User"] }) {
-  const connection = can("phone") ? connectionOf(agent).word : undefined;
+  const connection = connectionOf(agent).word;
   const obstacle = callObstacleOf(agent, takesCalls());
-  const { text, isSurprising } = describeObstacle(can("phone") ? obstacle : null);
+  const { text, isSurprising } = describeObstacle(obstacle);
   const why = text ?? (agent?.phone?.otherTab && connection);
   const capacity = user.rights.capacity.chat;
   const chats = openChatsOf(agent);
@@ -93,7 +93,7 @@ function Load({ agent, user }: { agent?: Agent; user: Schemas["User"] }) {
           </Button>
         </p>
       )}
-      {can("phone") && <EmergencyWarning />}
+      <EmergencyWarning />
       {/* During a call, the phone's bar has these. */}
       {agent && !liveCallOf(agent) && !agent.state?.items.some(isCall) && (
         <>
@@ -169,7 +169,7 @@ export function StatusMenu({ user }: { user: Schemas["User"] }) {
           {t("Log out")}
         </MenuItem>
       </Menu>
-      <Load agent={agent} user={user} />
+      {can("phone") && <Load agent={agent} user={user} />}
     </div>
   );
 }

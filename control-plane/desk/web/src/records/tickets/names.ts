@@ -65,6 +65,7 @@ export function describeObstacle(obstacle: CallObstacle | null) {
     connecting: t("Connecting"),
     call: t("Until your call ends."),
     wrap_up: t("Until you finish the wrap-up."),
+    offer: t("While a conversation is offered to you."),
   };
   const surprising: Partial<Record<CallObstacle, string>> = {
     no_microphone: t("No microphone"),

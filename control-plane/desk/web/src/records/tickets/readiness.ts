@@ -11,6 +11,7 @@ export type CallObstacle =
   | "missed"
   | "call"
   | "wrap_up"
+  | "offer"
   | "chat"
   | "email"
   | "no_queue"
@@ -36,6 +37,8 @@ export function callObstacleOf(agent: View | undefined, takesCalls: boolean): Ca
   const found = state.obstacles?.voice;
   if (!found) return null;
   const cause = typeof found === "string" ? found : found.blocked_by;
+  const blocking = state.items.filter(({ channel }) => channel === cause);
+  if (blocking.length > 0 && blocking.every((it) => it.state === "offered")) return "offer";
   const known = ["chat", "email", "no_queue", "closed", "paused"] as const;
   return known.find((name) => name === cause) ?? "busy";
 }
