@@ -113,6 +113,14 @@ async fn every_incoming_call_is_in_one_row_and_in_its_list(site: Site) {
         let total: u64 = rows.map(|row| row["figures"]["calls"]["total"].as_u64().unwrap()).sum();
         assert_eq!(total, 22, "{group}");
     }
+    assert!(uncached.iter().all(|it| it["customer"].is_null()));
+    assert_eq!(list("abandoned&with_customers=true").await[0]["customer"], phone(14));
+    for (result, count) in [("menu", 2), ("voicemail", 3), ("closed", 4)] {
+        let found = site.api.send("POST /v1/call-searches", json!({ "result": result })).await.ok();
+        let calls = found["items"].as_array().unwrap();
+        assert_eq!(calls.len(), count, "{result}");
+        assert!(result == "closed" || calls.iter().all(|it| it["call_result"] == result));
+    }
     let of_queue = site.api.get(&format!("/v1/report?{}&queue=support", first_hour())).await;
     assert_eq!(of_queue["total"]["calls"]["total"], 13);
     let export = format!("GET /v1/tickets.csv?{}&call_result=", first_hour());
@@ -176,10 +184,13 @@ async fn a_warm_transfer_is_one_answered_call_and_no_wait(site: Site) {
     assert_eq!(totals(&site, names).await, json!([4, 4, 2, 3, 4, 1.0, 60.0, 3]));
     let bert = site.api.get(&format!("/v1/report?{}&agent=bert", first_hour())).await;
     assert_eq!(pick(&bert["total"], "answered warm_transfers handle_time_s"), json!([1, 2, 60.0]));
-    for (result, count) in [("answered", 4), ("warm_transfer", 2)] {
+    for (result, count) in [("answered", 4), ("warm_transfer", 2), ("after_transfer", 3)] {
         let listed = site.api.items(&format!("/v1/tickets?{}&result={result}", first_hour())).await;
         assert_eq!(listed.len(), count);
     }
+    let calls = site.api.send("POST /v1/call-searches", json!({})).await.ok();
+    let agents = calls["items"].as_array().unwrap().iter().map(|it| it["agents"].clone());
+    assert_eq!(Vec::from_iter(agents), vec![json!(["anna", "bert"]); 3]);
     for (number, is_warm) in [(1, true), (2, true), (3, false)] {
         let tickets =
             site.api.get(&format!("/v1/calls/{}", call_id(number))).await["call"]["tickets"].take();

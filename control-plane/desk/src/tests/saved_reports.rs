@@ -73,6 +73,7 @@ async fn a_scheduled_report_goes_once_to_those_who_may_read_it_then(site: Site) 
     for part in [
         "Queue: support\n\nIncoming calls: 1\n  Answered: 1\nService level: 100%\n",
         "Handle time: 1:20\n",
+        "offered (1 in all), answered (1) and abandoned (0, with short abandons) count waits",
         "/reports?from=2027-01-06&to=2027-01-06&channel=voice&queue=support&by=agent",
     ] {
         assert!(text.contains(part), "{text}");

@@ -159,7 +159,10 @@ test("each cause that keeps calls from ringing is named", () => {
     ["call", call("held")],
     ["wrap_up", call("wrap_up")],
     ["chat", obstacle({ blocked_by: "chat" })],
-    ["offer", { ...obstacle({ blocked_by: "chat" }), items: [{ channel: "chat", state: "offered" }] }],
+    [
+      "offer",
+      { ...obstacle({ blocked_by: "chat" }), items: [{ channel: "chat", state: "offered" }] },
+    ],
     ["email", obstacle({ blocked_by: "email" })],
     ["no_queue", obstacle("no_queue")],
     ["closed", obstacle("closed")],

@@ -332,7 +332,7 @@ async fn read_in_browser(page: &Page, warm_transfer: &str) -> Result<()> {
     page.wait_for("document.querySelector('.chart .target')").await?;
     inspect(page, "desk-reports-day").await?;
     page.click("[aria-label='Incoming calls'] tr:last-child button").await?;
-    shows(page, r"Waited.*Ended in the menu").await?;
+    shows(page, r"Customer.*Waited.*\+\d+\s.*Ended in the menu").await?;
     inspect(page, "desk-reports-tickets").await?;
     page.run("document.querySelector('dialog').close()").await?;
 
@@ -354,7 +354,7 @@ async fn save_and_send(page: &Page, api: &Api, mail: &MailServer) -> Result<()> 
     page.wait_for(&format!("document.querySelector({checkbox:?})")).await?;
     page.run(&format!("document.querySelector({checkbox:?}).click()")).await?;
     submit(page, "report-schedule", &[("name", "Hotline"), ("time", "06:30")]).await?;
-    has_loaded(page, r"Saved reports.*Hotline\s+7 days\s+Weekly").await?;
+    has_loaded(page, r"Saved reports.*Hotline\s+Calls\s+7 days\s+Weekly").await?;
     click(page, "Send now").await?;
     let text = mail.wait_for("Subject: Hotline").await?.replace("=\n", "");
     for part in ["Incoming calls: 25", "After hours: 3", ".csv\"", "Content-Type: text/csv"] {

@@ -114,11 +114,14 @@ struct Selection {
     /// For lists of tickets only, such as `abandoned`. Those with `closed` are listed only if it is given.
     /// `lost` includes the results that desk does not know. `resolved` lists the conversations resolved in the period.
     /// `short_abandoned` and `long_abandoned` divide `abandoned`. `answered` leaves out `warm_transfer`.
+    /// `after_transfer` lists the answers of calls that a colleague had answered first.
     result: Option<String>,
     /// For lists of tickets only: each incoming call with this result once, or with any for `all`.
     call_result: Option<String>,
     /// For lists of tickets only. Either leaves out consultations.
     direction: Option<Direction>,
+    /// For `GET /v1/tickets` only: whether to name the customers, which needs the scope `contacts` and is audited.
+    with_customers: Option<bool>,
     cursor: Option<String>,
     /// For figures only.
     #[serde(default)]
@@ -168,6 +171,9 @@ impl Selection {
             Some("lost") => (None, Some(IS_LOST.to_owned())),
             Some("answered") => (Some("answered"), Some(format!("{IS_WARM_TRANSFER} = 0"))),
             Some("warm_transfer") => (Some("answered"), Some(format!("{IS_WARM_TRANSFER} = 1"))),
+            Some("after_transfer") => {
+                (Some("answered"), Some(format!("{} = ''", calls::result_of_ticket())))
+            }
             Some("short_abandoned") => {
                 (Some("abandoned"), Some(format!("t.wait_ms <= {SHORT_ABANDON_MS}")))
             }
@@ -210,7 +216,7 @@ impl Selection {
         if !matches!(source, Source::Tickets | Source::Offers) {
             let is_of_tickets = matches!(
                 self.result.as_deref(),
-                Some("lost" | "warm_transfer" | "short_abandoned")
+                Some("lost" | "warm_transfer" | "after_transfer" | "short_abandoned")
             );
             if is_of_tickets || self.direction == Some(Direction::Outbound) {
                 sql += " AND 0 = 1";

@@ -6,7 +6,9 @@ use std::time::Duration;
 use anyhow::Result;
 use desk_platform::Timestamp;
 use desk_platform::http::{Context, Empty, List, PAGE, read_cursor, write_cursor};
+use desk_platform::roles::Scope;
 use desk_platform::store::{Db, args};
+use desk_records::contacts::Person;
 use desk_records::ids::{ContactId, ConversationId};
 use desk_records::timeline::{DISPOSITION, IS_WARM_TRANSFER, Ticket, WRAP_MS};
 use schemars::JsonSchema;
@@ -23,6 +25,9 @@ pub(super) struct TicketRow {
     /// `outbound` for the calls of agents, call-backs and campaigns, whatever their `kind`, and else `inbound`.
     pub(super) direction: String,
     pub(super) contact_id: Option<ContactId>,
+    /// The name or an address, with `with_customers`.
+    #[serde(skip_deserializing)]
+    customer: Option<String>,
     /// 1 for a minor.
     #[serde(skip_serializing)]
     pub(super) minor: i64,
@@ -119,8 +124,23 @@ pub(super) async fn select(
     db.all(&sql, args).await
 }
 
+async fn name_customers(cx: &Context, rows: &mut [TicketRow]) -> Result<()> {
+    cx.principal.require(Scope::Contacts)?;
+    let mut db = cx.store.read().await?;
+    for row in &mut *rows {
+        let Some(id) = &row.contact_id else { continue };
+        let Some(person) = Person::find(&mut db, id).await? else { continue };
+        row.customer = person.listed_name(&cx.keys, &cx.principal)?;
+    }
+    drop(db);
+    cx.admit_results("ticket.list", rows.iter().map(|row| row.ticket.id.as_str()).collect()).await
+}
+
 pub(super) async fn list(cx: Context, selection: Selection, _: Empty) -> Result<List<TicketRow>> {
     let cursor = selection.cursor.as_deref();
-    let rows = select(&mut cx.store.read().await?, &selection, cursor, PAGE).await?;
+    let mut rows = select(&mut cx.store.read().await?, &selection, cursor, PAGE).await?;
+    if selection.with_customers == Some(true) {
+        name_customers(&cx, &mut rows).await?;
+    }
     Ok(List::page(rows, TicketRow::cursor))
 }

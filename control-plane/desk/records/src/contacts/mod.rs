@@ -396,6 +396,16 @@ impl Person {
         person.root.check_readable(principal).map(|()| person)
     }
 
+    /// Returns the name, or else an address, for a supervisor's list. It is `None` without the right to read it.
+    pub fn listed_name(&self, keys: &Keys, principal: &Principal) -> Result<Option<String>> {
+        if !self.root.is_readable(principal) || keys.of_class(self.root.is_minor).is_err() {
+            return Ok(None);
+        }
+        let Profile { name, phones, emails, .. } = self.profile(keys)?;
+        let mut names = [name].into_iter().chain(phones).chain(emails);
+        Ok(Some(names.find(|it| !it.is_empty()).unwrap_or_default()))
+    }
+
     /// Returns false only for a confined agent.
     pub(crate) async fn is_admitted(&self, db: &mut Db, principal: &Principal) -> Result<bool> {
         for member in self.members() {

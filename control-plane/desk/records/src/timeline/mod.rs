@@ -159,13 +159,20 @@ pub fn result_without_ticket(call: &str) -> String {
     )
 }
 
+/// Returns the SQL of the `result` of a [`Call`]. `call` names its table.
+pub fn result_of_call(call: &str) -> String {
+    format!(
+        "CASE WHEN is_outbound <> 0 OR ended_at IS NULL THEN NULL \
+         WHEN NOT EXISTS (SELECT 1 FROM ticket WHERE call_id = {call}.id) THEN {} \
+         WHEN outcome IN ('forwarded', 'voicemail') THEN outcome END",
+        result_without_ticket(call)
+    )
+}
+
 fn select_calls() -> String {
     format!(
-        "SELECT call.*, survey.score, CASE WHEN is_outbound <> 0 OR ended_at IS NULL THEN NULL \
-         WHEN NOT EXISTS (SELECT 1 FROM ticket WHERE call_id = call.id) THEN {} \
-         WHEN outcome IN ('forwarded', 'voicemail') THEN outcome END AS result \
-         FROM call LEFT JOIN survey ON survey.id = call.id",
-        result_without_ticket("call")
+        "SELECT call.*, survey.score, {} AS result FROM call LEFT JOIN survey ON survey.id = call.id",
+        result_of_call("call")
     )
 }
 

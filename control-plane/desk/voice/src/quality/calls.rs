@@ -8,7 +8,7 @@ use desk_platform::store::{Cell, Db, args};
 use desk_records::contacts::Person;
 use desk_records::ids::{CallId, ContactId};
 use desk_records::search::{self, Excerpt, Kind, Request, Selection};
-use desk_records::timeline::DISPOSITION;
+use desk_records::timeline::{DISPOSITION, result_of_call};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -30,7 +30,7 @@ struct CallFilter {
     to: Option<Timestamp>,
     queue: Option<String>,
     agent: Option<String>,
-    /// That of one of its tickets, such as `answered` or `abandoned`.
+    /// That of one of its tickets, such as `answered` or `abandoned`, or its `call_result`.
     result: Option<String>,
     disposition: Option<String>,
     min_duration_s: Option<u32>,
@@ -54,6 +54,14 @@ struct CallRow {
     agent: Option<String>,
     result: Option<String>,
     disposition: Option<String>,
+    /// What became of an incoming call, where no ticket says it, such as `voicemail` or `menu`.
+    call_result: Option<String>,
+    /// All who have talked to the customer, in that order.
+    #[serde(skip_deserializing)]
+    agents: Vec<String>,
+    /// Those of all its tickets.
+    #[serde(skip_deserializing)]
+    dispositions: Vec<String>,
     /// The caller's, from 1 to 5.
     rating: Option<i64>,
     /// The compliance score.
@@ -70,6 +78,11 @@ struct CallRows {
     is_complete: bool,
 }
 
+/// Returns the SQL of the `call_result` of `call AS c`.
+fn call_result() -> String {
+    format!("(SELECT {} FROM call AS own WHERE own.id = c.id)", result_of_call("own"))
+}
+
 impl CallFilter {
     /// It is about `call AS c`.
     fn selection(&self) -> Selection {
@@ -77,10 +90,17 @@ impl CallFilter {
             format!("EXISTS (SELECT 1 FROM ticket AS t WHERE t.call_id = c.id AND {test} = ?)")
         };
         let text = |value: &Option<String>| value.as_ref().map(Cell::from);
+        // The OR is slow, so only the results that a call can have get it.
+        let has_result = match self.result.as_deref() {
+            Some("voicemail" | "forwarded" | "closed" | "screened" | "bot" | "menu" | "failed") => {
+                format!("({} OR {} = ?)", of_ticket("t.result"), call_result())
+            }
+            _ => of_ticket("t.result"),
+        };
         let terms = [
             (of_ticket("t.queue"), text(&self.queue)),
             (of_ticket("t.agent"), text(&self.agent)),
-            (of_ticket("t.result"), text(&self.result)),
+            (has_result, text(&self.result)),
             (of_ticket(DISPOSITION), text(&self.disposition)),
             (
                 "c.ended_at - c.started_at >= ?".into(),
@@ -104,6 +124,21 @@ impl CallFilter {
     }
 }
 
+async fn add_agents_and_dispositions(db: &mut Db, row: &mut CallRow) -> Result<()> {
+    let sql = format!(
+        "SELECT CASE WHEN t.result = 'answered' THEN t.agent END AS agent, {DISPOSITION} AS disposition \
+         FROM ticket AS t WHERE t.call_id = $1 AND t.kind <> 'consultation' ORDER BY t.entered_at, t.id"
+    );
+    let tickets: Vec<(Option<String>, Option<String>)> = db.all(&sql, args![&row.id]).await?;
+    for (agent, disposition) in tickets {
+        let agent = agent.filter(|it| !row.agents.contains(it));
+        let disposition = disposition.filter(|it| !row.dispositions.contains(it));
+        row.agents.extend(agent);
+        row.dispositions.extend(disposition);
+    }
+    Ok(())
+}
+
 async fn read_row(
     cx: &Context,
     db: &mut Db,
@@ -113,21 +148,16 @@ async fn read_row(
     let sql = format!(
         "SELECT c.id, c.contact_id, c.is_outbound, c.started_at, c.ended_at - c.started_at AS duration_ms, t.queue, t.agent, \
          t.result, {DISPOSITION} AS disposition, (SELECT score FROM survey WHERE id = c.id) AS rating, \
-         (SELECT score FROM evaluation WHERE id = c.id) AS score FROM call AS c \
-         LEFT JOIN ticket AS t ON t.call_id = c.id AND t.kind <> 'consultation' WHERE c.id = $1 ORDER BY t.entered_at DESC LIMIT 1"
+         (SELECT score FROM evaluation WHERE id = c.id) AS score, {} AS call_result FROM call AS c \
+         LEFT JOIN ticket AS t ON t.call_id = c.id AND t.kind <> 'consultation' WHERE c.id = $1 ORDER BY t.entered_at DESC LIMIT 1",
+        call_result()
     );
     let Some(mut row) = db.one::<CallRow>(&sql, args![id]).await? else { return Ok(None) };
-    let person = Person::find(db, &row.contact_id.take().unwrap_or_default()).await?;
-    let is_readable = |it: &Person| {
-        it.root.is_readable(&cx.principal) && cx.keys.of_class(it.root.is_minor).is_ok()
-    };
-    if let Some(person) = person.filter(is_readable) {
-        let profile = person.profile(&cx.keys)?;
-        row.name = [profile.name]
-            .into_iter()
-            .chain(profile.phones)
-            .find(|it| !it.is_empty())
-            .unwrap_or_default();
+    add_agents_and_dispositions(db, &mut row).await?;
+    if let Some(person) = Person::find(db, &row.contact_id.take().unwrap_or_default()).await?
+        && let Some(name) = person.listed_name(&cx.keys, &cx.principal)?
+    {
+        row.name = name;
         row.contact_id = Some(person.root.id);
         row.excerpt = excerpt;
     }

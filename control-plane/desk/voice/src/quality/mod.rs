@@ -21,6 +21,7 @@ use desk_platform::settings::Section as _;
 use desk_platform::store::{Db, args};
 use desk_platform::{App, Desk, Timestamp, now};
 use desk_records::contacts::Contact;
+use desk_records::conversations::channel::{CALL, VOICEMAIL};
 use desk_records::conversations::events::{ConversationClosed, ConversationDeleted};
 use desk_records::ids::ContactId;
 use desk_records::personal_data;
@@ -122,6 +123,9 @@ struct Check {
     limit: Option<i64>,
     /// Quotations from the transcript.
     evidence: Vec<String>,
+    /// The phrases that would have passed, if a required one is missing.
+    #[serde(default)]
+    expected: Vec<String>,
     /// The model has not answered yet.
     is_pending: bool,
     overruling: Option<Overruling>,
@@ -137,6 +141,7 @@ impl Check {
             value: None,
             limit: None,
             evidence: Vec::new(),
+            expected: Vec::new(),
             is_pending: false,
             overruling: None,
         }
@@ -238,6 +243,10 @@ async fn score(desk: &Desk, id: &str) -> Result<()> {
     drop(db);
     let Dialogue { channel, queue, agent, ended_at, is_partial, turns, contact, .. } = &dialogue;
     let Some((agent, ended_at)) = agent.as_ref().zip(*ended_at) else { return Ok(()) };
+    // These take no written reply. The agent's call to the customer has a score of its own.
+    if [VOICEMAIL, CALL].contains(&channel.as_str()) {
+        return Ok(());
+    }
     let locale = packs.locale(&dialogue.languages.agent);
     let mut checks = card.apply(channel, turns, &dialogue.required(&packs), &locale, *is_partial);
     let prompt = dialogue.to_prompt();

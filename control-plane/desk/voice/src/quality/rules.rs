@@ -18,6 +18,7 @@ use crate::transcripts::utterance::Speaker;
 
 const QUESTIONS_MAX: usize = 10;
 const EVIDENCE_MAX: usize = 3;
+const EXPECTED_MAX: usize = 10;
 /// A shorter overlap is an "okay".
 const TALK_OVER_MIN: Duration = SECOND;
 
@@ -180,9 +181,11 @@ impl Scorecard {
         let mut checks = Vec::from_iter(required.iter().map(|(name, phrases)| {
             let found = find_required(turns, phrases);
             let is_passed = Some(found.is_some()).filter(|is_found| *is_found || !is_partial);
+            let expected = phrases.iter().filter(|_| found.is_none()).take(EXPECTED_MAX);
             Check {
                 is_passed,
                 evidence: quote(found),
+                expected: expected.map(|phrase| phrase.text.clone()).collect(),
                 ..Check::new(CheckKind::Required, name, self.required.weight)
             }
         }));
@@ -266,5 +269,6 @@ mod tests {
             results,
             [(false, -1), (true, -1), (false, 1), (true, 8_000), (true, 1), (true, 4_000)]
         );
+        assert!(!checks[0].expected.is_empty() && checks[1].expected.is_empty());
     }
 }

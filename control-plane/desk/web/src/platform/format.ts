@@ -55,6 +55,13 @@ export function span(ms: number): string {
   return units[unit]?.format(Math.floor(minutes / size)) ?? "";
 }
 
+/** Such as 17 min or 40 hr 30 min. */
+export function hoursAndMinutes(ms: number): string {
+  const minutes = Math.round(ms / 60_000);
+  const hours = minutes >= 60 ? `${units.hour?.format(Math.floor(minutes / 60))} ` : "";
+  return `${hours}${units.minute?.format(minutes % 60)}`;
+}
+
 /** The weekday and the time within a week from now, and otherwise the date and the time. */
 export function nearMoment(time: number): string {
   const now = Date.now();
@@ -108,6 +115,19 @@ export function initials(name: string): string {
   const words = name.split(/\s+/).slice(0, 2);
   const number = words.find((word) => /^\d\d?$/.test(word));
   return number ?? words.map((word) => [...word][0]?.toUpperCase()).join("");
+}
+
+/** Also names what became of a call outside its tickets. */
+export function callResultName(result: string | null): string {
+  const names: Record<string, string> = {
+    voicemail: t("Left a voicemail"),
+    forwarded: t("Forwarded to a number"),
+    closed: t("After hours"),
+    menu: t("Ended in the menu"),
+    bot: t("Only the bot"),
+    screened: t("Stopped by screening"),
+  };
+  return names[result ?? ""] ?? resultName(result);
 }
 
 export function resultName(result: string | null): string {

@@ -43,7 +43,7 @@ const OF_CALLS: &[Line] = &[
     ("Service level", "service_level", Unit::Share),
     ("Abandon rate, without short abandons", "abandon_rate", Unit::Share),
     ("First-contact resolution", "first_contact_resolution", Unit::Share),
-    ("Answer time", "answer_time_s", Unit::Seconds),
+    ("Mean answer time", "answer_time_s", Unit::Seconds),
     ("Handle time", "handle_time_s", Unit::Seconds),
     ("Satisfaction", "csat", Unit::Share),
     ("Outbound, answered", "outbound", Unit::Count),
@@ -76,6 +76,17 @@ fn write_figure(figures: &Value, &(label, column, unit): &Line) -> Option<String
         }
         Unit::Seconds => format!("{label}: {} h {} min\n", seconds / 3_600, seconds / 60 % 60),
     })
+}
+
+/// The first columns of the CSV count waits, whereas the e-mail counts calls.
+fn explain_call_columns(figures: &Value) -> String {
+    let [offered, answered, abandoned] = ["offered", "answered", "abandoned"]
+        .map(|column| find_figure(figures, column).and_then(Number::as_i64).unwrap_or(0));
+    format!(
+        "In the attached file, the incoming calls are in the last columns, which begin with calls_. \
+         The columns offered ({offered} in all), answered ({answered}) and abandoned ({abandoned}, with short abandons) \
+         count waits in a queue instead, and a call may wait twice or never.\n\n"
+    )
 }
 
 async fn write_filters(desk: &Desk, selection: &Selection) -> Result<String> {
@@ -115,6 +126,8 @@ pub(super) async fn write(
     let total = serde_json::to_value(&report.total)?;
     let lines = if selection.has_conversations() { OF_TEXT } else { OF_CALLS };
     let figures: String = lines.iter().filter_map(|line| write_figure(&total, line)).collect();
+    let note =
+        if selection.has_conversations() { String::new() } else { explain_call_columns(&total) };
     let filters = write_filters(desk, &selection).await?;
     let csv = write_lines(desk, &selection, report.rows).await?.collect::<Result<String>>()?;
     let (first, last) = definition.days(at)?.into_inner();
@@ -125,7 +138,7 @@ pub(super) async fn write(
         purpose: Purpose::Report,
         subject: format!("{name}, {days}"),
         text: format!(
-            "{name}\n\nPeriod: {days} ({time_zone})\n{filters}\n{figures}\n\
+            "{name}\n\nPeriod: {days} ({time_zone})\n{filters}\n{figures}\n{note}\
              The attached file has all figures. To see the report, or to change who gets it, open\n{link}"
         ),
         file: Some(TextFile {

@@ -6,6 +6,7 @@ import { can, me, request, type Schemas, useQuery, useUserNames } from "../../pl
 import { shows } from "../../platform/changes";
 import { Field, FormDialog, type Values } from "../../platform/form";
 import {
+  callResultName,
   contactName,
   duration,
   languageName,
@@ -278,24 +279,12 @@ export function Summary({ contact, note, conversation, isLead, children }: Summa
   );
 }
 
-function nameOfResult({ result }: Schemas["Call"]) {
-  const names: Record<string, string> = {
-    voicemail: t("Left a voicemail"),
-    forwarded: t("Forwarded to a number"),
-    closed: t("After hours"),
-    menu: t("Ended in the menu"),
-    bot: t("Only the bot"),
-    screened: t("Stopped by screening"),
-  };
-  return result && (names[result] ?? resultName(result));
-}
-
 function describeCall(call: Schemas["Call"], nameOf: (id: string | null) => string) {
   const ticket = call.tickets.findLast(({ kind }) => kind !== "consultation");
   if (!ticket && call.screening_reasons && call.screening_action !== "pass")
     return { tone: "warn", title: screeningAction(call), text: screeningReasons(call) };
   const length = call.ended_at && `${t("Duration")} ${duration(call.ended_at - call.started_at)}`;
-  const result = nameOfResult(call);
+  const result = call.result && callResultName(call.result);
   const tone = !result || call.result === "forwarded" || call.result === "bot" ? "" : "warn";
   if (!ticket) {
     const title = result || (call.is_outbound ? t("Outgoing call") : t("Call"));

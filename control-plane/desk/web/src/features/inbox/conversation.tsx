@@ -7,7 +7,7 @@ import { t } from "../../platform/language";
 import { Failure, Loaded } from "../../platform/page";
 import { useFallbackInterval } from "../../platform/polling";
 import { isExchanged } from "../../records/conversations/log";
-import { customerName, stateOfConversation } from "../../records/conversations/names";
+import { customerName, isCall, stateOfConversation } from "../../records/conversations/names";
 import { conversationOf } from "../../records/tickets/items";
 import { useAgent } from "../../records/tickets/phone";
 import { CustomerPane } from "../customer/pane";
@@ -44,7 +44,7 @@ export function ConversationPanes({ id, back }: { id: string; back: string }) {
   const [showsCustomer, setShowsCustomer] = useState(false);
   const isOpen = conversation && conversation.state !== "closed";
   const assistance = useAssistance(
-    isOpen ? id : undefined,
+    isOpen && !isCall(conversation.medium) ? id : undefined,
     transcript?.messages.findLast(isExchanged)?.id,
     ASSIST_PAUSE_MS,
   );

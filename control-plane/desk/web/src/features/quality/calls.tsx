@@ -15,7 +15,7 @@ import {
 import { ONCE, SLOW } from "ui/query";
 import { useParam } from "ui/router";
 import { type Body, type Schemas, useQuery, useUserNames } from "../../platform/api";
-import { duration, moment, PERIODS, resultName, span, startOfDay } from "../../platform/format";
+import { callResultName, duration, moment, PERIODS, span, startOfDay } from "../../platform/format";
 import { t } from "../../platform/language";
 import { ListTable, usePages } from "../../platform/list";
 import { Page } from "../../platform/page";
@@ -25,7 +25,16 @@ import { LOW, Score } from "./score";
 
 type Row = Schemas["CallRow"];
 
-const RESULTS = ["answered", "abandoned", "callback", "timeout", "closed", "no_answer"];
+const RESULTS = [
+  "answered",
+  "abandoned",
+  "callback",
+  "timeout",
+  "voicemail",
+  "closed",
+  "menu",
+  "no_answer",
+];
 const MINUTES = [1, 5, 10, 30];
 const SCORES = [50, LOW, 90];
 
@@ -70,10 +79,13 @@ function Calls({ filter }: { filter: Body<"POST /v1/call-searches"> }) {
       </span>
     ),
     [t("Queue")]: ({ queue }) => queue || undefined,
-    [t("Agent")]: ({ agent }) => nameOf(agent) || undefined,
-    [t("Result")]: ({ result, duration_ms }) =>
-      result || duration_ms === null ? resultName(result) : t("Entered no queue"),
-    [t("Outcome")]: ({ disposition }) => disposition,
+    [t("Agent")]: ({ agents, agent }) =>
+      agents.map((id) => nameOf(id)).join(", ") || nameOf(agent) || undefined,
+    [t("Result")]: ({ call_result, result, duration_ms }) =>
+      call_result || result || duration_ms === null
+        ? callResultName(call_result ?? result)
+        : t("Entered no queue"),
+    [t("Outcome")]: ({ dispositions }) => dispositions.join(", ") || undefined,
     [`#${t("Duration")}`]: ({ duration_ms }) =>
       duration_ms === null ? undefined : duration(duration_ms),
     [`#${t("Rating")}`]: ({ rating }) => rating,
@@ -134,7 +146,7 @@ export function CallsPage() {
   const result = useFilter(
     "result",
     t("Result"),
-    optionsWith(t("Any result"), RESULTS, resultName),
+    optionsWith(t("Any result"), RESULTS, callResultName),
   );
   const minutes = useFilter(
     "minutes",

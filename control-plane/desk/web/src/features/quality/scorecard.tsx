@@ -35,13 +35,20 @@ function Result({ check }: { check: Check }) {
 
 function Evidence({ check }: { check: Check }) {
   const nameOf = useUserNames();
-  const { kind, value, limit, evidence, overruling } = check;
+  const { kind, value, limit, evidence, expected, overruling } = check;
   const show = (amount: number) =>
     ["silence", "response_time"].includes(kind) ? duration(amount) : amount;
   return (
     <div class="stack tight">
       {value !== null && limit !== null && (
-        <p class="secondary">{t("{0}, and the limit is {1}", show(value), show(limit))}</p>
+        <p class="secondary">
+          {kind === "forbidden"
+            ? t("Times used: {0}", value)
+            : t("{0}, and the limit is {1}", show(value), show(limit))}
+        </p>
+      )}
+      {expected.length > 0 && (
+        <p class="secondary">{t("Expected one of: {0}", expected.join(" · "))}</p>
       )}
       {evidence.map((quote) => (
         <blockquote key={quote} class="translation" dir="auto">

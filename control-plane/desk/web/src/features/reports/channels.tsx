@@ -3,8 +3,9 @@ import { Button, Card, type Columns, Table } from "ui";
 import { SLOW } from "ui/query";
 import { type Schemas, useQuery } from "../../platform/api";
 import { percent } from "../../platform/format";
-import { CALLS_OF_BOT, mediumName } from "../../records/conversations/names";
+import { CALLS_OF_BOT, chatsName, mediumName } from "../../records/conversations/names";
 import { t } from "../settings/language";
+import { countAfterTransfer } from "./figures";
 import { type Selection, time } from "./tickets";
 
 /** Returns a function that gives the name to show for a configured channel. */
@@ -18,6 +19,33 @@ export function useChannelNames() {
   };
   return { channels: channels.map(({ name }) => name), nameOf };
 }
+
+export const channelKinds = (hasVoicemail: boolean): Record<string, string> => ({
+  voice: t("Calls"),
+  text: t("All conversations"),
+  chat: chatsName(hasVoicemail),
+  email: t("All e-mail"),
+});
+
+/** Returns a function that names the channel of a saved report's query. */
+export function useSavedChannelName() {
+  const { nameOf } = useChannelNames();
+  return (query: string) => {
+    const params = new URLSearchParams(query);
+    const name = params.get("channel_name");
+    const kind = params.get("channel") ?? "voice";
+    return name ? nameOf(name) : (channelKinds(true)[kind] ?? kind);
+  };
+}
+
+const hasCalls = ({
+  calls,
+  offered,
+  warm_transfers,
+  outbound,
+  outbound_unanswered,
+}: Schemas["Figures"]) =>
+  (calls?.total ?? 0) + offered + warm_transfers + outbound + outbound_unanswered > 0;
 
 type Period = Pick<Selection, "from" | "to" | "queue" | "agent" | "hours">;
 
@@ -36,14 +64,13 @@ export function useChannelFigures({ from, to, queue, agent, hours }: Period) {
   const callQuery = useQuery("GET /v1/report", names.length ? all : null, 3 * SLOW);
   const calls = callQuery.data?.total;
   const needed = texts.length > 0 ? callQuery : textQuery;
-  const hasNoCalls =
-    calls &&
-    (calls.calls?.total ?? 0) + calls.offered + calls.outbound + calls.outbound_unanswered === 0;
+  const hasNoCalls = calls && !hasCalls(calls);
   return {
     names,
     texts,
     bots,
     calls,
+    agent,
     /** The channel to show if the user has chosen none. Undefined until that is known. */
     usual: (needed.data || needed.error) && (texts.length > 0 && hasNoCalls ? "text" : "voice"),
   };
@@ -62,7 +89,10 @@ interface Row {
 }
 
 /** Shows nothing in a centre that has only calls. */
-export function Channels({ figures: { names, texts, bots, calls }, onChoose }: ChannelsProps) {
+export function Channels({
+  figures: { names, texts, bots, calls, agent },
+  onChoose,
+}: ChannelsProps) {
   const { nameOf } = useChannelNames();
   if (names.length === 0) return null;
   const rows = names.sort().map(
@@ -73,8 +103,7 @@ export function Channels({ figures: { names, texts, bots, calls }, onChoose }: C
       bot: bots.find(({ channel }) => channel === name),
     }),
   );
-  if (calls?.calls?.total || calls?.offered)
-    rows.unshift({ id: "voice", name: t("Calls"), figures: calls });
+  if (calls && hasCalls(calls)) rows.unshift({ id: "voice", name: t("Calls"), figures: calls });
   const columns: Columns<Row> = {
     [t("Channel")]: ({ id, name }) => (
       <Button kind="link" onClick={() => onChoose(id)}>
@@ -83,6 +112,10 @@ export function Channels({ figures: { names, texts, bots, calls }, onChoose }: C
     ),
     [`#${t("Incoming")}`]: ({ figures }) => figures?.calls?.total ?? figures?.offered ?? 0,
     [`#${t("Answered")}`]: ({ figures }) => (figures?.calls ?? figures)?.answered ?? 0,
+    ...(agent && {
+      [`#${t("Answered after a transfer")}`]: ({ id, figures }: Row) =>
+        id === "voice" && figures ? countAfterTransfer(figures) : undefined,
+    }),
     [`#${t("Abandoned")}`]: ({ figures }) => (figures?.calls ?? figures)?.abandoned ?? 0,
     [`#${t("Resolved")}`]: ({ figures }) => figures?.text?.resolved,
     [`#${t("Service level")}`]: ({ figures }) => percent(figures?.service_level),

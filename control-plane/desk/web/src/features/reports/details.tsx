@@ -8,6 +8,7 @@ import { DownloadLink, Loaded } from "../../platform/page";
 import { namesById, useLabels } from "../../records/conversations/labels";
 import { t } from "../settings/language";
 import { useChannelNames } from "./channels";
+import { countAfterTransfer } from "./figures";
 import { endOf, isText, type Selection, TicketCount, time } from "./tickets";
 
 type Row = Schemas["ReportRow"];
@@ -25,12 +26,17 @@ const firstContactColumn: Columns<Row> = {
   [`#${t("First-contact resolution")}`]: ({ figures }) => percent(figures.first_contact_resolution),
 };
 
-const callColumns = (link: Link, by: string, hasOutbound: boolean): Columns<Row> => ({
+const callColumns = (
+  link: Link,
+  by: string,
+  hasOutbound: boolean,
+  isOfAgent: boolean,
+): Columns<Row> => ({
   ...(by !== "agent" && { [`#${t("Incoming")}`]: callsWith(link, "total") }),
   [`#${t("Answered")}`]: callsWith(link, "answered"),
-  ...(by !== "time" && {
-    [`#${t("Answered after a transfer")}`]: ({ figures }: Row) =>
-      figures.answered + figures.warm_transfers - (figures.calls?.answered ?? 0),
+  ...((by !== "time" || isOfAgent) && {
+    [`#${t("Answered after a transfer")}`]: (row: Row) =>
+      link(row, countAfterTransfer(row.figures), { result: "after_transfer" }),
   }),
   ...(by === "agent"
     ? offerColumns
@@ -136,7 +142,7 @@ export function Details({ byTime }: { byTime: Selection }) {
     [groups[by] ?? by]: name,
     ...(hasText
       ? textColumns(link, isByAgent)
-      : callColumns(link, by, Boolean(query.data?.total.outbound))),
+      : callColumns(link, by, Boolean(query.data?.total.outbound), Boolean(selection.agent))),
   };
   const shown = (rows: Row[]) => {
     // Such a row has only the agents' time, of which no column of conversations is made.

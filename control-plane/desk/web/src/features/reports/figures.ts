@@ -18,6 +18,10 @@ export interface Headline {
 export const countAbandoned = ({ abandoned, short_abandoned }: Figures) =>
   abandoned - short_abandoned;
 
+/** The answers of calls that a colleague had answered first. */
+export const countAfterTransfer = ({ answered, warm_transfers, calls }: Figures) =>
+  answered + warm_transfers - (calls?.answered ?? 0);
+
 const FIRST_CONTACT: Headline = {
   name: t("First-contact resolution"),
   definition: t(
@@ -52,7 +56,7 @@ export const OF_CALLS: Headline[] = [
     value: ({ service_level }) => percent(service_level),
     note: ({ in_time, counted, answer_time_s }) => [
       t("{0} of {1} waits", in_time, counted),
-      answer_time_s !== null && t("{0} to answer", duration(answer_time_s * 1000)),
+      answer_time_s !== null && t("Mean answer time: {0}", duration(answer_time_s * 1000)),
     ],
   },
   {

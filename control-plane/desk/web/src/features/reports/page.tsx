@@ -6,10 +6,16 @@ import { legend, type Point, ShareChart, VolumeChart } from "../../platform/char
 import { clock, DAY_MS, formatTime, startOfDay, timeZone } from "../../platform/format";
 import { Loaded, Page } from "../../platform/page";
 import { namesById, useLabels } from "../../records/conversations/labels";
-import { chatsName, VOICEMAILS } from "../../records/conversations/names";
+import { VOICEMAILS } from "../../records/conversations/names";
 import { t } from "../settings/language";
 import { Cases } from "./cases";
-import { BotOutcomes, Channels, useChannelFigures, useChannelNames } from "./channels";
+import {
+  BotOutcomes,
+  Channels,
+  channelKinds,
+  useChannelFigures,
+  useChannelNames,
+} from "./channels";
 import { Details, useGroup } from "./details";
 import { Ratings } from "./ratings";
 import { Results } from "./results";
@@ -119,10 +125,7 @@ function Report() {
   const { by } = useGroup(selection);
   const query = useQuery("GET /v1/report", chosen ? selection : null, 3 * SLOW);
   const channelNames: Record<string, string> = {
-    voice: t("Calls"),
-    text: t("All conversations"),
-    chat: chatsName(figures.names.includes(VOICEMAILS)),
-    email: t("All e-mail"),
+    ...channelKinds(figures.names.includes(VOICEMAILS)),
     ...Object.fromEntries(
       [...channels, ...figures.names].map((name) => [`text:${name}`, nameOf(name)]),
     ),

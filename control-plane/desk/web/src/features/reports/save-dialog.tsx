@@ -7,6 +7,7 @@ import { type Body, request, type Schemas, useQuery } from "../../platform/api";
 import { Choice, DangerButton, Field, FormDialog, type Values } from "../../platform/form";
 import { formatTime } from "../../platform/format";
 import { t } from "../settings/language";
+import { useSavedChannelName } from "./channels";
 
 type Definition = Body<"POST /v1/saved-reports">;
 
@@ -50,6 +51,7 @@ export function SaveDialog({ id, definition }: { id?: string; definition: Defini
     setFrequency(chosen);
   };
   const saved = useQuery("GET /v1/saved-reports", {}, ONCE).data;
+  const channel = useSavedChannelName()(query);
   const days = DAYS[frequency];
   const save = async ({ text, data }: Values) => {
     const day = Number(text("day")) || undefined;
@@ -73,6 +75,7 @@ export function SaveDialog({ id, definition }: { id?: string; definition: Defini
       isBlocked={!saved}
       onSubmit={save}
     >
+      <p>{t("This report covers only: {0}. Other channels need reports of their own.", channel)}</p>
       <Field
         label={t("Name")}
         name="name"

@@ -5,6 +5,7 @@ import { request, type Schemas, useQuery } from "../../platform/api";
 import { moment } from "../../platform/format";
 import { Failure, Loaded, Page } from "../../platform/page";
 import { t } from "../settings/language";
+import { useSavedChannelName } from "./channels";
 import { FREQUENCY_NAMES, PERIOD_NAMES, SaveDialog } from "./save-dialog";
 
 type Report = Schemas["SavedReport"];
@@ -43,10 +44,12 @@ function LastResult({ report, nameOf }: { report: Report; nameOf: NameOf }) {
 export function SavedReports() {
   const query = useQuery("GET /v1/saved-reports", {}, SLOW / 2);
   const action = useAction();
+  const channelOf = useSavedChannelName();
   const nameOf: NameOf = (id) =>
     query.data?.readers.find((reader) => reader.id === id)?.name ?? t("Former recipient");
   const columns: Columns<Report> = {
     [t("Name")]: ({ definition, page }) => <a href={page}>{definition.name}</a>,
+    [t("Channel")]: ({ definition }) => channelOf(definition.query),
     [t("Period")]: ({ definition }) => PERIOD_NAMES[definition.period],
     [t("Send by e-mail")]: ({ definition: { schedule }, next_at }) =>
       schedule && next_at ? (

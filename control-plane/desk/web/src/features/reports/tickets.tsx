@@ -1,5 +1,6 @@
 // The tickets behind a figure.
 import { Button, type Columns, Dialog, dialog, Empty, target, url } from "ui";
+import { ONCE } from "ui/query";
 import { can, type Schemas, useUserNames } from "../../platform/api";
 import { DAY_MS, duration, moment, resultName, span, startOfDay } from "../../platform/format";
 import { ListTable, usePages } from "../../platform/list";
@@ -46,13 +47,19 @@ function pathOf({ call_id, conversation_id }: Schemas["TicketRow"]) {
 }
 
 function Tickets({ selection }: { selection: Selection }) {
-  const query = usePages("GET /v1/tickets", selection);
+  const with_customers = can("contacts");
+  // Each reading of the customers adds a row to the audit log, so it is not polled.
+  const query = usePages("GET /v1/tickets", { ...selection, with_customers }, ONCE);
   const nameOf = useUserNames();
   const columns: Columns<Schemas["TicketRow"]> = {
     [t("Date and time")]: (ticket) => {
       const href = can("contacts") && pathOf(ticket);
       return href ? <a href={href}>{moment(ticket.entered_at)}</a> : moment(ticket.entered_at);
     },
+    ...(with_customers && {
+      [t("Customer")]: ({ customer }: Schemas["TicketRow"]) =>
+        customer ? <bdi>{customer}</bdi> : undefined,
+    }),
     [t("Queue")]: (ticket) => ticket.queue || undefined,
     [t("Result")]: ({ is_warm_transfer, call_result, result }) =>
       is_warm_transfer

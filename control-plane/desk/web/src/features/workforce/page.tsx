@@ -2,7 +2,7 @@ import { Card, type Columns, Empty, Meter, Segmented } from "ui";
 import { ONCE } from "ui/query";
 import { useParam } from "ui/router";
 import { type Schemas, useQuery, useUserNames } from "../../platform/api";
-import { duration, PERIODS, percent, startOfDay, timeZone } from "../../platform/format";
+import { hoursAndMinutes, PERIODS, percent, startOfDay, timeZone } from "../../platform/format";
 import { ListTable } from "../../platform/list";
 import { Loaded, Page, Tabs } from "../../platform/page";
 import { WorkforceEditor } from "../settings/documents";
@@ -23,9 +23,9 @@ function Adherence() {
           <Meter share={adherent_ms / rostered_ms} />
         </span>
       ) : undefined,
-    [`#${t("Rostered")}`]: (row) => duration(row.rostered_ms),
-    [`#${t("Worked in shifts")}`]: (row) => duration(row.adherent_ms),
-    [`#${t("Worked outside")}`]: (row) => duration(row.extra_ms),
+    [`#${t("Rostered")}`]: (row) => hoursAndMinutes(row.rostered_ms),
+    [`#${t("Worked in shifts")}`]: (row) => hoursAndMinutes(row.adherent_ms),
+    [`#${t("Worked outside")}`]: (row) => hoursAndMinutes(row.extra_ms),
   };
   return (
     <Card

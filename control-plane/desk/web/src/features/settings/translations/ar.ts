@@ -478,6 +478,7 @@ export const catalogue: typeof es = {
   "Mask a code that follows": "حجب الرمز الذي يلي",
   "Mask what follows": "حجب ما يلي",
   Match: "التطابق",
+  "Mean answer time: {0}": "متوسط زمن الرد: {0}",
   "Median first response": "وسيط الاستجابة الأولى",
   "Median next response": "وسيط الاستجابة التالية",
   "Median resolution": "وسيط زمن الحل",
@@ -896,6 +897,8 @@ export const catalogue: typeof es = {
   "This is kept in git, in the set {0}. Your operator can change it there, or release it.":
     "هذا محفوظ في git، ضمن المجموعة {0}. يمكن لمشغّل النظام تغييره هناك أو فك ارتباطه.",
   "This is required.": "هذا الحقل مطلوب.",
+  "This report covers only: {0}. Other channels need reports of their own.":
+    "يشمل هذا التقرير فقط: {0}. وتحتاج القنوات الأخرى إلى تقارير خاصة بها.",
   "This was deleted. Save it to restore it.": "تم حذف هذا العنصر. احفظه لاستعادته.",
   Threshold: "العتبة",
   "Thresholds of the search by meaning": "عتبات البحث بالمعنى",
@@ -1064,7 +1067,6 @@ export const catalogue: typeof es = {
   "{0} of {1} on the roster are logged in": "المسجَّلون من جدول المناوبات: {0} من {1}",
   "{0} of {1} passed at {2}": "نجح {0} من {1} في {2}",
   "{0} the week before": "{0} في الأسبوع السابق",
-  "{0} to answer": "{0} حتى الرد",
   "{0}, from": "{0}، من",
   "{0}, now leads to {1}": "{0}، يؤدي الآن إلى {1}",
   "{0}, until": "{0}، حتى",

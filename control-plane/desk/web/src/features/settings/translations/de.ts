@@ -496,6 +496,7 @@ export const catalogue: typeof es = {
   "Mask a code that follows": "Nachfolgenden Code maskieren",
   "Mask what follows": "Nachfolgendes maskieren",
   Match: "Übereinstimmung",
+  "Mean answer time: {0}": "Mittlere Annahmezeit: {0}",
   "Median first response": "Erstantwort (Median)",
   "Median next response": "Folgeantwort (Median)",
   "Median resolution": "Lösungszeit (Median)",
@@ -931,6 +932,8 @@ export const catalogue: typeof es = {
   "This is kept in git, in the set {0}. Your operator can change it there, or release it.":
     "Dies wird in git verwaltet, im Set {0}. Ihr Betreiber kann es dort ändern oder freigeben.",
   "This is required.": "Dies ist ein Pflichtfeld.",
+  "This report covers only: {0}. Other channels need reports of their own.":
+    "Dieser Bericht umfasst nur: {0}. Andere Kanäle brauchen eigene Berichte.",
   "This was deleted. Save it to restore it.":
     "Dies wurde gelöscht. Speichern Sie es, um es wiederherzustellen.",
   Threshold: "Schwellenwert",
@@ -1104,7 +1107,6 @@ export const catalogue: typeof es = {
   "{0} of {1} on the roster are logged in": "{0} von {1} im Dienstplan angemeldet",
   "{0} of {1} passed at {2}": "{0} von {1} bestanden ({2})",
   "{0} the week before": "{0} in der Vorwoche",
-  "{0} to answer": "{0} bis zur Annahme",
   "{0}, from": "{0}, von",
   "{0}, now leads to {1}": "{0}, führt jetzt zu {1}",
   "{0}, until": "{0}, bis",

@@ -493,6 +493,7 @@ export const catalogue = {
   "Mask a code that follows": "Ocultar el código que sigue",
   "Mask what follows": "Ocultar lo que sigue",
   Match: "Coincidencia",
+  "Mean answer time: {0}": "Tiempo medio de respuesta: {0}",
   "Median first response": "Primera respuesta (mediana)",
   "Median next response": "Siguiente respuesta (mediana)",
   "Median resolution": "Resolución (mediana)",
@@ -926,6 +927,8 @@ export const catalogue = {
   "This is kept in git, in the set {0}. Your operator can change it there, or release it.":
     "Esto se mantiene en git, en el conjunto {0}. Su equipo de sistemas puede cambiarlo allí o liberarlo.",
   "This is required.": "Es obligatorio.",
+  "This report covers only: {0}. Other channels need reports of their own.":
+    "Este informe solo abarca: {0}. Los demás canales necesitan sus propios informes.",
   "This was deleted. Save it to restore it.": "Esto se eliminó. Guárdelo para restaurarlo.",
   Threshold: "Umbral",
   "Thresholds of the search by meaning": "Umbrales de la búsqueda por significado",
@@ -1099,7 +1102,6 @@ export const catalogue = {
   "{0} of {1} on the roster are logged in": "Conectados: {0} de {1} de turno",
   "{0} of {1} passed at {2}": "{0} de {1} superadas ({2})",
   "{0} the week before": "{0} la semana anterior",
-  "{0} to answer": "{0} hasta responder",
   "{0}, from": "{0}, desde",
   "{0}, now leads to {1}": "{0}, ahora lleva a {1}",
   "{0}, until": "{0}, hasta",

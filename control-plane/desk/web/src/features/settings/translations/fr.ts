@@ -497,6 +497,7 @@ export const catalogue: typeof es = {
   "Mask a code that follows": "Masquer un code qui suit",
   "Mask what follows": "Masquer ce qui suit",
   Match: "Correspondance",
+  "Mean answer time: {0}": "Délai moyen de réponse : {0}",
   "Median first response": "Première réponse (médiane)",
   "Median next response": "Réponse suivante (médiane)",
   "Median resolution": "Résolution (médiane)",
@@ -934,6 +935,8 @@ export const catalogue: typeof es = {
   "This is kept in git, in the set {0}. Your operator can change it there, or release it.":
     "Cet élément est géré dans git, dans l’ensemble {0}. Votre exploitant peut l’y modifier, ou le libérer.",
   "This is required.": "Ce champ est obligatoire.",
+  "This report covers only: {0}. Other channels need reports of their own.":
+    "Ce rapport couvre uniquement : {0}. Les autres canaux demandent leurs propres rapports.",
   "This was deleted. Save it to restore it.":
     "Cet élément a été supprimé. Enregistrez-le pour le restaurer.",
   Threshold: "Seuil",
@@ -1109,7 +1112,6 @@ export const catalogue: typeof es = {
   "{0} of {1} on the roster are logged in": "Connectés : {0} sur {1} au planning",
   "{0} of {1} passed at {2}": "Réussis : {0} sur {1} ({2})",
   "{0} the week before": "{0} la semaine précédente",
-  "{0} to answer": "{0} pour décrocher",
   "{0}, from": "{0}, de",
   "{0}, now leads to {1}": "{0}, mène actuellement à {1}",
   "{0}, until": "{0}, jusqu’à",

@@ -488,6 +488,7 @@ export const catalogue: typeof es = {
   "Mask a code that follows": "Samarkan kode sesudahnya",
   "Mask what follows": "Samarkan ucapan sesudahnya",
   Match: "Kecocokan",
+  "Mean answer time: {0}": "Rata-rata waktu jawab: {0}",
   "Median first response": "Median respons pertama",
   "Median next response": "Median respons berikutnya",
   "Median resolution": "Median penyelesaian",
@@ -918,6 +919,8 @@ export const catalogue: typeof es = {
   "This is kept in git, in the set {0}. Your operator can change it there, or release it.":
     "Ini disimpan di git, dalam set {0}. Pengelola sistem Anda dapat mengubahnya di sana, atau melepasnya.",
   "This is required.": "Wajib diisi.",
+  "This report covers only: {0}. Other channels need reports of their own.":
+    "Laporan ini hanya mencakup: {0}. Saluran lain memerlukan laporan tersendiri.",
   "This was deleted. Save it to restore it.": "Ini telah dihapus. Simpan untuk memulihkannya.",
   Threshold: "Ambang",
   "Thresholds of the search by meaning": "Ambang pencarian menurut makna",
@@ -1089,7 +1092,6 @@ export const catalogue: typeof es = {
   "{0} of {1} on the roster are logged in": "{0} dari {1} yang terjadwal sudah masuk",
   "{0} of {1} passed at {2}": "{0} dari {1} lulus pada {2}",
   "{0} the week before": "{0} pada minggu sebelumnya",
-  "{0} to answer": "{0} hingga dijawab",
   "{0}, from": "{0}, dari",
   "{0}, now leads to {1}": "{0}, kini menuju {1}",
   "{0}, until": "{0}, sampai",

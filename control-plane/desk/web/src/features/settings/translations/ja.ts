@@ -480,6 +480,7 @@ export const catalogue: typeof es = {
   "Mask a code that follows": "後に続くコードをマスク",
   "Mask what follows": "後に続く内容をマスク",
   Match: "一致度",
+  "Mean answer time: {0}": "平均応答時間：{0}",
   "Median first response": "初回応答（中央値）",
   "Median next response": "次回応答（中央値）",
   "Median resolution": "解決時間（中央値）",
@@ -907,6 +908,8 @@ export const catalogue: typeof es = {
   "This is kept in git, in the set {0}. Your operator can change it there, or release it.":
     "gitのセット{0}で管理されています。運用担当者がgitで変更するか、管理を解除できます。",
   "This is required.": "この項目は必須です。",
+  "This report covers only: {0}. Other channels need reports of their own.":
+    "このレポートの対象は「{0}」のみです。他のチャネルには別のレポートが必要です。",
   "This was deleted. Save it to restore it.": "これは削除されています。保存すると復元されます。",
   Threshold: "しきい値",
   "Thresholds of the search by meaning": "意味検索のしきい値",
@@ -1077,7 +1080,6 @@ export const catalogue: typeof es = {
   "{0} of {1} on the roster are logged in": "勤務予定{1}人中{0}人がログイン中",
   "{0} of {1} passed at {2}": "{1}件中{0}件合格（{2}）",
   "{0} the week before": "前週は{0}",
-  "{0} to answer": "応答まで{0}",
   "{0}, from": "{0}、開始",
   "{0}, now leads to {1}": "{0}（現在の接続先：{1}）",
   "{0}, until": "{0}、終了",

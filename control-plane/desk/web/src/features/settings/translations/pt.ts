@@ -497,6 +497,7 @@ export const catalogue: typeof es = {
   "Mask a code that follows": "Mascarar o código a seguir",
   "Mask what follows": "Mascarar o que vem a seguir",
   Match: "Correspondência",
+  "Mean answer time: {0}": "Tempo médio para atender: {0}",
   "Median first response": "Primeira resposta (mediana)",
   "Median next response": "Próxima resposta (mediana)",
   "Median resolution": "Resolução (mediana)",
@@ -927,6 +928,8 @@ export const catalogue: typeof es = {
   "This is kept in git, in the set {0}. Your operator can change it there, or release it.":
     "Isto é mantido no git, no conjunto {0}. O operador do sistema pode alterá-lo lá ou liberá-lo.",
   "This is required.": "Campo obrigatório.",
+  "This report covers only: {0}. Other channels need reports of their own.":
+    "Este relatório abrange apenas: {0}. Os outros canais precisam de relatórios próprios.",
   "This was deleted. Save it to restore it.": "Isto foi excluído. Salve para restaurar.",
   Threshold: "Limiar",
   "Thresholds of the search by meaning": "Limiares da busca por significado",
@@ -1100,7 +1103,6 @@ export const catalogue: typeof es = {
   "{0} of {1} on the roster are logged in": "Conectados: {0} de {1} na escala",
   "{0} of {1} passed at {2}": "Aprovados: {0} de {1} ({2})",
   "{0} the week before": "{0} na semana anterior",
-  "{0} to answer": "{0} para atender",
   "{0}, from": "{0}, de",
   "{0}, now leads to {1}": "{0}, agora leva a {1}",
   "{0}, until": "{0}, até",

@@ -470,6 +470,7 @@ export const catalogue: typeof es = {
   "Mask a code that follows": "遮盖其后的代码",
   "Mask what follows": "遮盖其后的内容",
   Match: "匹配度",
+  "Mean answer time: {0}": "平均应答时间：{0}",
   "Median first response": "首次回复中位数",
   "Median next response": "后续回复中位数",
   "Median resolution": "解决时长中位数",
@@ -882,6 +883,8 @@ export const catalogue: typeof es = {
   "This is kept in git, in the set {0}. Your operator can change it there, or release it.":
     "此项由 git 中的配置集 {0} 管理。运维人员可在那里更改或解除管理。",
   "This is required.": "此项为必填。",
+  "This report covers only: {0}. Other channels need reports of their own.":
+    "此报表仅涵盖：{0}。其他渠道需要另存报表。",
   "This was deleted. Save it to restore it.": "此项已被删除。保存即可恢复。",
   Threshold: "阈值",
   "Thresholds of the search by meaning": "语义搜索的阈值",
@@ -1049,7 +1052,6 @@ export const catalogue: typeof es = {
   "{0} of {1} on the roster are logged in": "排班的 {1} 人中有 {0} 人已登录",
   "{0} of {1} passed at {2}": "通过 {0} / {1}（{2}）",
   "{0} the week before": "前一周为 {0}",
-  "{0} to answer": "平均应答 {0}",
   "{0}, from": "{0}，开始",
   "{0}, now leads to {1}": "{0}，当前转到 {1}",
   "{0}, until": "{0}，结束",
