@@ -104,8 +104,11 @@ pub async fn store(desk: &Desk, event: &Event) -> Result<bool> {
     if let Some(call_id) = call_id {
         db.lock(call_id).await?;
     }
-    let is_audited = [TICKET_MONITORED, TICKET_ASSIGNED].contains(&kind.as_str());
-    if !is_audited && test_calls::recognize(&mut db, data).await? {
+    if [TICKET_MONITORED, TICKET_ASSIGNED].contains(&kind.as_str()) {
+        audit_supervisor(&mut db, event).await?;
+        return db.commit().await.map(|()| true);
+    }
+    if test_calls::recognize(&mut db, data).await? {
         return db.commit().await.map(|()| false);
     }
     let transcribes = desk.config.engines.transcription.is_some();
@@ -115,7 +118,6 @@ pub async fn store(desk: &Desk, event: &Event) -> Result<bool> {
         "program.ended" => Some(Source::ProgramEnd),
         TICKET_QUEUED | TICKET_ENDED => call_id.map(|_| Source::Ticket),
         TICKET_WRAPPED | AGENT_INTERVAL | "recording.stored" => None,
-        TICKET_MONITORED | TICKET_ASSIGNED => None,
         // It may still arrive, and must then be redacted.
         "recording.failed" if transcribes => None,
         _ => return Ok(false),
@@ -133,15 +135,6 @@ pub async fn store(desk: &Desk, event: &Event) -> Result<bool> {
             let mut wrapped = events::TicketWrapped::deserialize(data)?;
             wrapped.agent = user_of(&wrapped.agent).to_owned();
             wrap_up::store(desk, &mut db, &wrapped).await?;
-        }
-        TICKET_MONITORED => {
-            let call_id = call_id.ok_or_else(|| serde_json::Error::missing_field("call_id"))?;
-            audit_monitoring(&mut db, id, call_id, Monitoring::deserialize(data)?).await?;
-        }
-        TICKET_ASSIGNED => {
-            let TicketAssigned { ticket, supervisor, at, .. } = TicketAssigned::deserialize(data)?;
-            let row = [user_of(&supervisor), "call.assign", call_id.unwrap_or(&ticket)];
-            audit::add_once(&mut db, id, timestamp(at.0), row).await?;
         }
         AGENT_INTERVAL => match AgentInterval::deserialize(data)? {
             AgentInterval { status: MaybeKnown::Unknown(_), .. } => return Ok(false),
@@ -234,13 +227,21 @@ async fn store_failed_offers(
     Ok(())
 }
 
-async fn audit_monitoring(db: &mut Db, event: &str, call: &str, report: Monitoring) -> Result<()> {
-    let Monitoring { supervisor, mode, at, .. } = &report;
+async fn audit_supervisor(db: &mut Db, Event { kind, id, data }: &Event) -> Result<()> {
+    let call = data["call_id"].as_str();
+    if kind == TICKET_ASSIGNED {
+        let TicketAssigned { ticket, supervisor, at, .. } = &TicketAssigned::deserialize(data)?;
+        let row = [user_of(supervisor), "call.assign", call.unwrap_or(ticket)];
+        return audit::add_once(db, id, timestamp(at.0), row).await;
+    }
+    let call = call.ok_or_else(|| serde_json::Error::missing_field("call_id"))?;
+    db.mark_changed(&CallId::from(call));
+    let Monitoring { supervisor, mode, at, .. } = &Monitoring::deserialize(data)?;
     let action = match mode.known() {
         Some(MonitorMode::Off) => "call.monitor_end".to_owned(),
         _ => format!("call.{}", name_of(mode)),
     };
-    audit::add_once(db, event, timestamp(at.0), [user_of(supervisor), &action, call]).await
+    audit::add_once(db, id, timestamp(at.0), [user_of(supervisor), &action, call]).await
 }
 
 /// After a change of router, an interval may be reported again with a later end.
