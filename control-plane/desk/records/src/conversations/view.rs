@@ -34,7 +34,7 @@ pub struct ConversationView {
     agent: Option<UserId>,
     language: Option<String>,
     subject: String,
-    preview: String,
+    pub(crate) preview: String,
     is_unanswered: bool,
     /// The number of the customer's messages.
     pub received: i64,

@@ -36,8 +36,16 @@ impl PersonalData for Timeline {
                 super::page(cx, &mut cx.store.read().await?, person, cursor.as_deref(), BATCH)
                     .await?;
             let mut lines = String::new();
-            for entry in &page.items {
-                lines += &(serde_json::to_string(entry)? + "\n");
+            for mut entry in page.items {
+                // After a restore, the preview may be of a reply that was withdrawn.
+                let withdrawn = "SELECT id FROM message \
+                    WHERE conversation_id = $1 AND kind = 'note' AND status = 'failed' LIMIT 1";
+                if let super::Entry::Conversation(it) = &mut entry
+                    && cx.store.exists(withdrawn, args![&it.id]).await?
+                {
+                    it.preview.clear();
+                }
+                lines += &(serde_json::to_string(&entry)? + "\n");
             }
             archive.append(lines.as_bytes()).await?;
             cursor = page.next;

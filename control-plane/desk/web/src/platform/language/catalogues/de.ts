@@ -1250,7 +1250,7 @@ export const catalogue: Catalogue = {
   "When it is sent": "Beim Senden",
   "When you send: {0}": "Wenn Sie senden: {0}",
   Whisper: "Flüstern",
-  "While a conversation is offered to you.": "Solange Ihnen eine Unterhaltung angeboten wird.",
+  "While a conversation is offered to you.": "Solange Ihnen eine Konversation angeboten wird.",
   "With the bot": "Beim Bot",
   "With translation, you speak": "Mit Übersetzung sprechen Sie",
   "Withdraw this reply": "Diese Antwort zurückziehen",
