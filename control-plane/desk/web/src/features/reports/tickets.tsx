@@ -2,7 +2,7 @@
 import { Button, type Columns, Dialog, dialog, Empty, target, url } from "ui";
 import { ONCE } from "ui/query";
 import { can, type Schemas, useUserNames } from "../../platform/api";
-import { DAY_MS, duration, moment, resultName, span, startOfDay } from "../../platform/format";
+import { callResultName, DAY_MS, duration, moment, span, startOfDay } from "../../platform/format";
 import { ListTable, usePages } from "../../platform/list";
 import { DownloadLink } from "../../platform/page";
 import type { Operations } from "../../schema";
@@ -32,13 +32,8 @@ export function nameOfResult(result: string | null): string {
     long_abandoned: t("Abandoned"),
     short_abandoned: t("Short abandons"),
     voicemail: t("Voicemail in opening hours"),
-    forwarded: t("Forwarded to a number"),
-    closed: t("After hours"),
-    menu: t("Ended in the menu"),
-    bot: t("Only the bot"),
-    screened: t("Stopped by screening"),
   };
-  return names[result ?? ""] ?? resultName(result);
+  return names[result ?? ""] ?? callResultName(result);
 }
 
 function pathOf({ call_id, conversation_id }: Schemas["TicketRow"]) {
