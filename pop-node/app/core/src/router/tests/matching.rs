@@ -97,7 +97,7 @@ fn a_caller_keeps_the_place_when_the_next_team_takes_over() {
     assert_eq!([scene.serve("night"), scene.serve("night")], ["b", "a"]);
 }
 
-fn staffed(scene: &Scene) -> serde_json::Value {
+fn staffed(scene: &Scene) -> Value {
     json!(scene.router.status(scene.now).queues[1].staffed)
 }
 

@@ -180,7 +180,10 @@ impl World {
     fn run_page(&mut self, index: usize) {
         let socket = index as u64;
         let node = self.pages[index].node;
-        if self.now < FAULTS_END && self.random.below(150) == 0 {
+        // A page that reloads on the other side of a partition is what makes a busy phone ring.
+        let is_partitioned = self.nodes.iter().any(|node| node.side != 0);
+        let reload_steps = if is_partitioned { 15 } else { 150 };
+        if self.now < FAULTS_END && self.random.below(reload_steps) == 0 {
             self.send(node, ToRouter::SocketClosed { socket });
             self.pages[index].view = Value::Null;
             self.pages[index].node = self.live_node();
