@@ -12,7 +12,8 @@ use super::parties::{CUSTOMER_HZ, hear};
 use crate::console::pages::{inspect, load_axe};
 
 const BAR: &str = "document.querySelector('.softphone')";
-const BAR_PARTS: &str = ".softphone :is(button, time, .connection, .notice)";
+/// On a phone, the agent's bar leaves out a good connection.
+const BAR_PARTS: &str = ".softphone :is(button, time, .notice), .monitoring .connection";
 const SUBMIT: &str = "dialog [type=submit]";
 
 async fn bar_shows(page: &Page, pattern: &str) -> Result<()> {
@@ -124,7 +125,7 @@ async fn take_over(lead: &Page, agent: &Page) -> Result<()> {
 
     lead.reload().await?;
     hear(lead, "monitor", CUSTOMER_HZ).await?;
-    click(lead, "Your call").await?;
+    shows(lead, "Call from").await?;
     click(lead, "Transfer").await?;
     lead.click("dialog [name=target]").await?;
     lead.click(SUBMIT).await?;

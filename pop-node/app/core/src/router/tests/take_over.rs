@@ -83,7 +83,7 @@ fn a_supervisor_controls_only_the_call_taken_over_and_gets_no_offers() {
 #[test]
 fn a_node_that_resumes_the_call_from_before_the_take_over_gets_the_order_again() {
     let mut scene = Scene::with_supervisor();
-    let before = scene.calls["c"].clone();
+    let before = CallTicket { capture: Some(Capture::default()), ..scene.calls["c"].clone() };
     scene.hand_over();
     scene.orders.clear();
     scene.send(LinkId(9), ToRouter::Put { ticket: Box::new(before) });
