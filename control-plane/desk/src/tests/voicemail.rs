@@ -148,7 +148,7 @@ async fn the_timeline_says_what_became_of_an_unanswered_call(site: Site) {
             events.drain(1..3);
         }
         site.receive(&events).await;
-        let contact = site.rows("call").await.remove(0)["contact_id"].take();
+        let contact = site.rows("call").await[0]["contact_id"].clone();
         assert_eq!(site.timeline(contact.as_str().unwrap()).await[0]["result"], result, "{number}");
     }
 }

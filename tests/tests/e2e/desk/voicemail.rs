@@ -8,10 +8,10 @@ use chaos::peers::browser::{BrowserOptions, Engine};
 use chaos::peers::eventually;
 use serde_json::json;
 use tests::console::{go, shows};
-use tests::desk::{CUSTOMER, HOTLINE, TIMEOUT, init, start_mesh};
+use tests::desk::{Api, CUSTOMER, HOTLINE, TIMEOUT, init, start_mesh};
 
 use super::blending::await_card;
-use super::page::{choose_in_user_menu, click, open, open_row};
+use super::page::{allow_dialling, choose_in_user_menu, click, fill, open, open_row, submit};
 use crate::console::pages::inspect;
 use crate::run;
 
@@ -44,6 +44,7 @@ fn an_uploaded_prompt_plays_without_desk_and_the_voicemail_reaches_the_inbox() {
         let mut mesh = start_mesh(&["fra1"]).await?.mesh;
         let mut desk = init(&mesh).await?;
         desk.serve().await?;
+        allow_dialling(&Api::new(&desk).await?, "+49").await?;
         let browser = BrowserOptions::new(Engine::Chromium).start(mesh.dir()).await?;
         let page = open(&browser, &desk.link().await?).await?;
         page.wait_for("document.querySelector('.me')").await?;
@@ -58,6 +59,7 @@ fn an_uploaded_prompt_plays_without_desk_and_the_voicemail_reaches_the_inbox() {
         let step = format!("play.en = '{url}'\nvoicemail = '{voicemail}'\nseconds = 3");
         desk.edit("menu.toml", |_| format!("languages = ['en']\n[steps.start]\n{step}"))?;
         desk.connect(&mesh, HOTLINE).await?;
+        mesh.meshctl_line("tenants set acme --destinations +4930").await?;
         await_copy(&mesh).await?;
         desk.process = None;
         restart_node(&mut mesh).await?;
@@ -84,6 +86,21 @@ fn an_uploaded_prompt_plays_without_desk_and_the_voicemail_reaches_the_inbox() {
         choose_in_user_menu(&page, "Available").await?;
         click(&page, "Accept").await?;
         await_card(&page, "Calls on.*1 of 3").await?;
+        page.click(".composer .callout button").await?;
+        shows(&page, "Call to.*On call.*message is still open").await?;
+        shows(&page, "Timeline.*Left a voicemail").await?;
+        page.wait_for("document.querySelector('.softphone time')?.innerText > '0:02'").await?;
+        inspect(&page, "desk-voicemail-call-back").await?;
+        click(&page, "End call").await?;
+        click(&page, "Done").await?;
+        shows(&page, "called the customer: Answered.*No call-back is due").await?;
+        fill(&page, ".composer textarea", "Wrong customer").await?;
+        page.click(".composer .button.primary").await?;
+        page.wait_for("document.querySelector('.delete-note')").await?;
+        inspect(&page, "desk-voicemail-answered").await?;
+        page.click(".delete-note").await?;
+        submit(&page, "delete-note", &[]).await?;
+        page.wait_for("!document.querySelector('.message.note, dialog')").await?;
         click(&page, "Show the call").await?;
         page.wait_for("location.pathname.startsWith('/calls/')").await
     });
