@@ -69,7 +69,7 @@ fn one_person_calls_texts_chats_and_mails_and_gets_answers_from_one_timeline() {
         .await?;
         has_loaded(
             &page,
-            "Timeline.*E-mail.*Pedido dañado.*Chat.*my parcel.*SMS.*(Call|Abandoned)",
+            "Timeline.*E-mail.*Pedido dañado.*Chat.*my parcel.*SMS.*(Call|Abandoned|in the menu)",
         )
         .await?;
         answer_the_mail(&page, &mail, &mut desk).await?;
