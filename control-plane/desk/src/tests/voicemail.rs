@@ -129,6 +129,18 @@ async fn the_owners_call_back_is_the_reply_to_a_voicemail(site: Site) {
     let timings = site.rows("timing").await;
     let response = timings.iter().find(|row| row["kind"] == "first").unwrap();
     assert_eq!([&response["outcome"], &response["agent"]], ["answered", &anna.id]);
+
+    site.api.send(&format!("POST /v1/conversations/{id}/closure"), json!({})).await.ok();
+    site.run_jobs(now() + SECOND).await;
+    let path = format!("/v1/report?from={}&to={}&channel=chat", now() - DAY, now() + MINUTE);
+    let total = site.api.get(&path).await["total"].take();
+    assert_eq!(
+        json!([total["answered"], total["text"]["no_reply"], total["service_level"]]),
+        json!([1, 0, 1.0])
+    );
+    let tiles = site.api.get("/v1/live/summary").await["channels"].take();
+    assert!(tiles.as_array().unwrap().iter().any(|tile| tile["service_level"] == 1.0), "{tiles}");
+    assert!(site.rows("evaluation").await.is_empty(), "a voicemail was scored");
 }
 
 async fn the_timeline_says_what_became_of_an_unanswered_call(site: Site) {
