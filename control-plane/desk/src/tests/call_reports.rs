@@ -50,35 +50,36 @@ async fn count_calls(site: &Site) -> Value {
     occurring(&totals(site, "calls").await[0])
 }
 
+/// The results of the tickets, the menu's outcome, the CDR's cause, and the row.
+const CALLS: [(&str, Option<&str>, &str, &str); 22] = [
+    ("", None, "screened", "screened"),
+    ("", None, "screened", "screened"),
+    ("", Some("screened"), "callee_hung_up", "screened"),
+    ("", None, "caller_hung_up", "menu"),
+    ("", None, "callee_hung_up", "menu"),
+    ("", Some("closed"), "caller_hung_up", "closed"),
+    ("", Some("voicemail"), "caller_hung_up", "voicemail"),
+    ("", Some("forwarded"), "callee_hung_up", "forwarded"),
+    ("", None, "no_app_node", "failed"),
+    ("closed", Some("voicemail"), "caller_hung_up", "closed"),
+    ("closed answered", None, "caller_hung_up", "answered"),
+    ("answered abandoned", None, "caller_hung_up", "answered"),
+    ("timeout answered answered", Some("closed"), "caller_hung_up", "answered"),
+    ("timeout abandoned", None, "caller_hung_up", "abandoned"),
+    ("timeout closed", None, "callee_hung_up", "timeout"),
+    ("timeout", Some("voicemail"), "caller_hung_up", "voicemail"),
+    ("full", Some("forwarded"), "caller_hung_up", "forwarded"),
+    ("full", None, "callee_hung_up", "full"),
+    ("callback", None, "callee_hung_up", "callback"),
+    ("redirected", None, "caller_hung_up", "left"),
+    ("error", None, "callee_hung_up", "failed"),
+    ("unheard_of", None, "caller_hung_up", "lost"),
+];
+
 async fn every_incoming_call_is_in_one_row_and_in_its_list(site: Site) {
     site.contact(json!({ "phones": [phone(1)] })).await;
-    let day: [(&str, Option<&str>, &str, &str); 22] = [
-        // The results of the tickets, the menu's outcome, the CDR's cause, and the row.
-        ("", None, "screened", "screened"),
-        ("", None, "screened", "screened"),
-        ("", Some("screened"), "callee_hung_up", "screened"),
-        ("", None, "caller_hung_up", "menu"),
-        ("", None, "callee_hung_up", "menu"),
-        ("", Some("closed"), "caller_hung_up", "closed"),
-        ("", Some("voicemail"), "caller_hung_up", "voicemail"),
-        ("", Some("forwarded"), "callee_hung_up", "forwarded"),
-        ("", None, "no_app_node", "failed"),
-        ("closed", Some("voicemail"), "caller_hung_up", "closed"),
-        ("closed answered", None, "caller_hung_up", "answered"),
-        ("answered abandoned", None, "caller_hung_up", "answered"),
-        ("timeout answered answered", Some("closed"), "caller_hung_up", "answered"),
-        ("timeout abandoned", None, "caller_hung_up", "abandoned"),
-        ("timeout closed", None, "callee_hung_up", "timeout"),
-        ("timeout", Some("voicemail"), "caller_hung_up", "voicemail"),
-        ("full", Some("forwarded"), "caller_hung_up", "forwarded"),
-        ("full", None, "callee_hung_up", "full"),
-        ("callback", None, "callee_hung_up", "callback"),
-        ("redirected", None, "caller_hung_up", "left"),
-        ("error", None, "callee_hung_up", "failed"),
-        ("unheard_of", None, "caller_hung_up", "lost"),
-    ];
-    let mut expected = json!({ "total": day.len() });
-    for (number, (tickets, outcome, cause, row)) in (1..).zip(day) {
+    let mut expected = json!({ "total": CALLS.len() });
+    for (number, (tickets, outcome, cause, row)) in (1..).zip(CALLS) {
         site.receive(&[cdr(number, MONDAY, cause), cdr(number, MONDAY, cause)]).await;
         for (index, result) in (1..).zip(tickets.split_whitespace()) {
             let ticket =
@@ -101,7 +102,7 @@ async fn every_incoming_call_is_in_one_row_and_in_its_list(site: Site) {
     let uncached = list("all").await;
     assert_eq!(count_calls(&site).await, expected);
     assert_eq!(list("all").await, uncached);
-    for (number, (.., row)) in (1..).zip(day) {
+    for (number, (.., row)) in (1..).zip(CALLS) {
         let own =
             uncached.iter().filter(|it| it["id"].as_str().unwrap().contains(&call_id(number)));
         assert_eq!(Vec::from_iter(own.map(|it| &it["call_result"])), [row], "{number}");

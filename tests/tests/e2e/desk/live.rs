@@ -93,9 +93,7 @@ fn three_chats_and_an_e_mail_are_no_call_and_no_work_in_other_queues() {
         shows(&page, r"Nobody is waiting.*Agent 01.*4 more").await?;
         callers.agent.hang_up_all();
         check_reports(&page, &api).await?;
-        leave_pending(&api, &absent).await?;
-        go(&page, "/live").await?;
-        shows(&page, r"Agent 02\s+Offline\s+Pending or snoozed: 1").await?;
+        leave_pending(&page, &api, &absent).await?;
         check_on_a_phone(&page).await
     });
 }
@@ -165,11 +163,13 @@ async fn assign(page: &Page, button: &str, agent: &str) -> Result<()> {
     page.wait_for("!document.querySelector('dialog')").await
 }
 
-async fn leave_pending(api: &Api, agent: &str) -> Result<()> {
+async fn leave_pending(page: &Page, api: &Api, agent: &str) -> Result<()> {
     let live = api.get("/v1/live").await?;
     let id = live["conversations"][0]["id"].as_str().context("no conversation")?;
     let change = json!({ "agent": agent, "status": "pending" });
-    api.send(&format!("PATCH /v1/conversations/{id}"), &change).await.map(drop)
+    api.send(&format!("PATCH /v1/conversations/{id}"), &change).await?;
+    go(page, "/live").await?;
+    shows(page, r"Agent 02\s+Offline\s+Pending or snoozed: 1").await
 }
 
 async fn await_queues(page: &Page, expected: &[&str]) -> Result<()> {
