@@ -129,7 +129,8 @@ pub async fn check_on_phone(page: &Page, name: &str, selector: &str) -> Result<(
         "[...document.querySelectorAll({selector:?})].map((it) => it.getBoundingClientRect())"
     );
     let fits = "(it) => it.width > 0 && it.right <= 390 && it.bottom <= 780";
-    page.wait_for(&format!("innerWidth === 390 && {boxes}.length && {boxes}.every({fits})")).await?;
+    page.wait_for(&format!("innerWidth === 390 && {boxes}.length && {boxes}.every({fits})"))
+        .await?;
     save_viewport(page, &format!("{name}-390")).await?;
     resize(page, HEIGHT).await
 }

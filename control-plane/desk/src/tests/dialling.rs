@@ -132,7 +132,9 @@ async fn a_direct_call_is_listed_without_a_customers_number(site: Site) {
     assert_eq!(list(&format!("from={}", (began + MINUTE).as_millis())).await, expected[..1]);
     assert!(!site.everything().await.contains(&PHONE[1..]));
     advance_clock(400 * DAY);
-    assert!(list("").await.is_empty());
+    // The token has expired.
+    let site = site.sibling(&|text| text).await;
+    assert!(site.api.items("/v1/direct-calls").await.is_empty());
 }
 
 async fn a_page_cannot_report_direct_calls_without_end(site: Site) {

@@ -9,8 +9,17 @@ use serde_json::Value;
 use super::phones::{self, AGENTS, CUSTOMERS, Call, EXPERT, PHONES, SUPERVISOR};
 use super::{STEP, World, pages};
 
-pub const STAGES: [&str; 9] =
-    ["consulting", "three-way", "listen", "whisper", "barge", "taken over", "outbound", "callback", "recovering"];
+pub const STAGES: [&str; 9] = [
+    "consulting",
+    "three-way",
+    "listen",
+    "whisper",
+    "barge",
+    "taken over",
+    "outbound",
+    "callback",
+    "recovering",
+];
 /// A call is not guarded before its answer has reached its guardian, and its CDR waits for the other leg.
 const UNGUARDED: Duration = Duration::from_secs(1);
 /// A hang-up passes a lost POP only after the takeover.

@@ -14,7 +14,9 @@ use proto::e164::E164;
 use serde::Deserialize;
 use serde_json::Value;
 
-use self::events::{CallCreated, CallEnded, CallOutcomeStored, TicketEnded, TicketLost, TicketWrapped};
+use self::events::{
+    CallCreated, CallEnded, CallOutcomeStored, TicketEnded, TicketLost, TicketWrapped,
+};
 use crate::contacts::{Contact, Person, Profile, find_by_phone, phone_hash};
 use crate::ids::{CallId, ContactId};
 use crate::recordings;

@@ -108,7 +108,9 @@ impl Router {
             (Command::Assign { ticket, agent }, Role::Agent | Role::Supervisor) => {
                 self.assign_by_hand(client, &ticket, agent.as_deref())
             }
-            (Command::Waiting { queue }, Role::Agent) => self.list_waiting(client, queue.as_deref()),
+            (Command::Waiting { queue }, Role::Agent) => {
+                self.list_waiting(client, queue.as_deref())
+            }
             (Command::Waiting { queue }, Role::Supervisor) => {
                 self.list_all_waiting(client, queue.as_deref())
             }

@@ -71,7 +71,9 @@ function Views() {
 
 export function InboxLinks({ path }: { path: string }) {
   const counts = useInboxCounts().data;
-  const call = useCallAgent()?.state?.items.find((item) => isCall(item) && item.state !== "offered");
+  const call = useCallAgent()?.state?.items.find(
+    (item) => isCall(item) && item.state !== "offered",
+  );
   useShortcuts();
   const isOpen = isInboxPath(path);
   const showsCall = isOpen && !path.startsWith("/conversations/");

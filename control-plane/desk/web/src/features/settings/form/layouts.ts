@@ -54,8 +54,14 @@ export const LAYOUTS: Record<string, Layout> = {
     ["Roster", "teams leave"],
   ],
   live: [
-    ["Service level (%)", "voice_percent chat_percent messenger_percent email_percent voicemail_percent"],
-    ["Alerts", "service_level_customers waiting_customers call_wait_s overdue_minutes no_agent_s long_call_minutes"],
+    [
+      "Service level (%)",
+      "voice_percent chat_percent messenger_percent email_percent voicemail_percent",
+    ],
+    [
+      "Alerts",
+      "service_level_customers waiting_customers call_wait_s overdue_minutes no_agent_s long_call_minutes",
+    ],
   ],
   workspace: [
     ["General", "language country register dispositions conversation_dispositions away_reasons"],
