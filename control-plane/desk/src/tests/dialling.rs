@@ -1,6 +1,6 @@
 //! What desk tells an agent's phone about a number.
 
-use desk_platform::{DAY, MINUTE, SECOND, advance_clock, now, rfc3339};
+use desk_platform::{MINUTE, SECOND, advance_clock, now, rfc3339};
 use serde_json::{Value, json};
 
 use super::contacts::import;
@@ -131,7 +131,7 @@ async fn a_direct_call_is_listed_without_a_customers_number(site: Site) {
     assert_eq!(list(&format!("agent={anna}")).await, expected[1..]);
     assert_eq!(list(&format!("from={}", (began + MINUTE).as_millis())).await, expected[..1]);
     assert!(!site.everything().await.contains(&PHONE[1..]));
-    advance_clock(400 * DAY);
+    site.sql("UPDATE direct_call SET started_at = 1").await;
     // The token has expired.
     let site = site.sibling(&|text| text).await;
     assert!(site.api.items("/v1/direct-calls").await.is_empty());
