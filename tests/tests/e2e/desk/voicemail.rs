@@ -95,7 +95,7 @@ fn an_uploaded_prompt_plays_without_desk_and_the_voicemail_reaches_the_inbox() {
         click(&page, "Done").await?;
         shows(&page, "called the customer: Answered.*No call-back is due").await?;
         fill(&page, ".composer textarea", "Wrong customer").await?;
-        page.click(".composer .button.primary").await?;
+        click(&page, "Save note").await?;
         page.wait_for("document.querySelector('.delete-note')").await?;
         inspect(&page, "desk-voicemail-answered").await?;
         page.click(".delete-note").await?;
