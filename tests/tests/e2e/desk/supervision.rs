@@ -140,10 +140,12 @@ async fn barge_and_stay(lead: &Page, agent: &Page) -> Result<()> {
     click(lead, "Barge").await?;
     hear(agent, "speaker", CUSTOMER_HZ).await?;
     click(agent, "Leave call").await?;
+    shows(agent, "Wrap-up ends in").await?;
     click(agent, "Done").await?;
     shows(lead, "Call from").await?;
     hear(lead, "monitor", CUSTOMER_HZ).await?;
     click(lead, "End call").await?;
+    shows(lead, "Wrap-up ends in").await?;
     click(lead, "Done").await
 }
 
