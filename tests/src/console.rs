@@ -75,7 +75,7 @@ pub async fn click(page: &Page, text: &str) -> Result<()> {
     let find = format!(
         "[...document.querySelectorAll('button, a')].findLast((it) => it.innerText.trim().startsWith({text:?}) && !it.disabled)"
     );
-    page.wait_for(&find).await?;
+    page.wait_for(&format!("[{find}].some((it) => it && it.ariaDisabled !== 'true')")).await?;
     page.run(&format!("{find}.click()")).await
 }
 

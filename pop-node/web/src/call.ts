@@ -50,6 +50,7 @@ export class Call {
   #holder: string | undefined;
   /** The time that is left to send the INVITE. */
   #inviteInMs: number;
+  #pendingDigits = "";
   /** Set from a disruption until audio arrives again. */
   #outage: { silentMs: number; statsInMs: number; packets?: number } | undefined;
 
@@ -111,7 +112,13 @@ export class Call {
     checkDigits(digits, this.state);
     const sender = this.connection?.getSenders()[0]?.dtmf;
     if (!sender) throw new VoxmeshError("no_call", "The call cannot send digits.");
-    sender.insertDTMF(sender.toneBuffer + digits);
+    // The answer precedes the DTLS handshake, before which the browser refuses digits.
+    const isEarly = !sender.canInsertDTMF && this.connection?.connectionState !== "connected";
+    if (!isEarly && !this.#pendingDigits) sender.insertDTMF(sender.toneBuffer + digits);
+    else {
+      checkDigits(this.#pendingDigits + digits, this.state);
+      this.#pendingDigits += digits;
+    }
   }
 
   /** @internal Ends a call that cannot go on. */
@@ -130,6 +137,7 @@ export class Call {
     this.#inviteInMs -= elapsedMs;
     if (this.#inviteInMs <= 0) this.#end("lost", "No Network");
     this.#apply();
+    this.#sendPendingDigits();
     const outage = this.#outage;
     const pop = this.#context.pop();
     if (!outage || !pop || this.state !== "active") return;
@@ -142,6 +150,13 @@ export class Call {
     if (outage.silentMs < (pop === this.#holder ? RESTART_MS : RESTART_ELSEWHERE_MS)) return;
     if (!this.#session.renegotiate({ rtcOfferConstraints: { iceRestart: true } })) return;
     this.#outage = undefined;
+  }
+
+  #sendPendingDigits(): void {
+    const sender = this.#pendingDigits && this.connection?.getSenders()[0]?.dtmf;
+    if (!sender || !sender.canInsertDTMF) return;
+    sender.insertDTMF(sender.toneBuffer + this.#pendingDigits);
+    this.#pendingDigits = "";
   }
 
   #startOutage(): void {
@@ -168,6 +183,7 @@ export class Call {
       this.remoteStream = new MediaStream([track]);
       this.#context.changed();
     });
+    connection.addEventListener("connectionstatechange", () => this.#sendPendingDigits());
     connection.addEventListener("iceconnectionstatechange", () => {
       if (connection.iceConnectionState === "disconnected" && !this.#outage) this.#startOutage();
     });

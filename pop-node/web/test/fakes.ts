@@ -118,7 +118,14 @@ class FakeDevices extends EventTarget {
 export const devices = new FakeDevices();
 
 class FakeSender {
-  dtmf = { toneBuffer: "", insertDTMF: (tones: string) => (this.dtmf.toneBuffer = tones) };
+  dtmf = {
+    toneBuffer: "",
+    canInsertDTMF: true,
+    insertDTMF: (tones: string) => {
+      if (!this.dtmf.canInsertDTMF) throw new DOMException("cannot send DTMF", "InvalidStateError");
+      this.dtmf.toneBuffer = tones;
+    },
+  };
 
   constructor(public track: FakeTrack) {}
 

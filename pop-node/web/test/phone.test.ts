@@ -125,6 +125,20 @@ test("a call returns to its headset after replugging, and stays muted", async (c
   assert.equal(devices.tracks.size, 0);
 });
 
+test("digits just after the answer wait until the media is connected", async (context) => {
+  const phone = await start(context);
+  register();
+  await talk(phone, "one", "T-early");
+  const dtmf = sender(phone).dtmf;
+  dtmf.canInsertDTMF = false;
+  phone.call.sendDigits("5");
+  phone.call.sendDigits("#");
+  assert.throws(() => phone.call.sendDigits("1".repeat(63)), { code: "bad_digits" });
+  dtmf.canInsertDTMF = true;
+  phone.call.connection.dispatchEvent(new Event("connectionstatechange"));
+  assert.equal(dtmf.toneBuffer, "5#");
+});
+
 test("another tab mutes the call and sends digits, but cannot reach the next call", async (context) => {
   const first = await start(context);
   register();

@@ -144,8 +144,6 @@ async fn barge_and_stay(lead: &Page, agent: &Page) -> Result<()> {
     click(agent, "Done").await?;
     shows(lead, "Call from").await?;
     hear(lead, "monitor", CUSTOMER_HZ).await?;
-    // End call ignores clicks just after a take-over.
-    lead.wait_for("!document.querySelector('.softphone .destructive[aria-disabled=true]')").await?;
     click(lead, "End call").await?;
     shows(lead, "Wrap-up ends in").await?;
     click(lead, "Done").await
