@@ -153,8 +153,8 @@ export class Call {
   }
 
   #sendPendingDigits(): void {
-    const sender = this.#pendingDigits && this.connection?.getSenders()[0]?.dtmf;
-    if (!sender || !sender.canInsertDTMF) return;
+    const sender = this.connection?.getSenders()[0]?.dtmf;
+    if (!this.#pendingDigits || !sender?.canInsertDTMF) return;
     sender.insertDTMF(sender.toneBuffer + this.#pendingDigits);
     this.#pendingDigits = "";
   }

@@ -129,13 +129,13 @@ test("digits just after the answer wait until the media is connected", async (co
   const phone = await start(context);
   register();
   await talk(phone, "one", "T-early");
-  const dtmf = sender(phone).dtmf;
+  const dtmf = sender(phone)?.dtmf as unknown as { canInsertDTMF: boolean; toneBuffer: string };
   dtmf.canInsertDTMF = false;
-  phone.call.sendDigits("5");
-  phone.call.sendDigits("#");
-  assert.throws(() => phone.call.sendDigits("1".repeat(63)), { code: "bad_digits" });
+  phone.call?.sendDigits("5");
+  phone.call?.sendDigits("#");
+  assert.throws(() => phone.call?.sendDigits("1".repeat(63)), { code: "bad_digits" });
   dtmf.canInsertDTMF = true;
-  phone.call.connection.dispatchEvent(new Event("connectionstatechange"));
+  phone.call?.connection?.dispatchEvent(new Event("connectionstatechange"));
   assert.equal(dtmf.toneBuffer, "5#");
 });
 
