@@ -15,6 +15,7 @@ use super::site::{OTHER_PHONE, PHONE, Reply, Site, call, call_id};
 on_both!(
     a_voicemail_is_queued_once_with_its_call_and_takes_no_reply,
     the_owners_call_back_is_the_reply_to_a_voicemail,
+    a_voicemail_that_is_resolved_during_its_call_back_counts_as_answered,
     the_timeline_says_what_became_of_an_unanswered_call,
     a_voicemail_is_exported_erased_and_expires,
     a_minors_voicemail_needs_the_right_and_the_key,
@@ -141,6 +142,27 @@ async fn the_owners_call_back_is_the_reply_to_a_voicemail(site: Site) {
     let tiles = site.api.get("/v1/live/summary").await["channels"].take();
     assert!(tiles.as_array().unwrap().iter().any(|tile| tile["service_level"] == 1.0), "{tiles}");
     assert!(site.rows("evaluation").await.is_empty(), "a voicemail was scored");
+}
+
+async fn a_voicemail_that_is_resolved_during_its_call_back_counts_as_answered(site: Site) {
+    let anna = Agent::with(&site, "anna", json!({})).await;
+    let mut outcomes = Vec::new();
+    for (number, is_during_call) in [(1, true), (3, false)] {
+        leave(&site, PATH, number, PHONE).await.ok();
+        let id = site.newest_conversation().await;
+        anna.take(&id).await;
+        let in_progress = is_during_call.then(|| call_back(number + 1, &anna.id, "answered"));
+        site.api.send(&format!("POST /v1/conversations/{id}/closure"), json!({})).await.ok();
+        site.receive(&in_progress.unwrap_or_else(|| call_back(number + 1, &anna.id, "answered")))
+            .await;
+
+        assert_eq!(site.conversation(&id).await["state"], "closed");
+        let timings = site.rows("timing").await;
+        let first =
+            timings.iter().find(|row| row["kind"] == "first" && row["conversation_id"] == *id);
+        outcomes.push(first.unwrap()["outcome"].clone());
+    }
+    assert_eq!(outcomes, ["answered", "no_reply"]);
 }
 
 async fn the_timeline_says_what_became_of_an_unanswered_call(site: Site) {

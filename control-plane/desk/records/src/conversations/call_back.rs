@@ -12,11 +12,11 @@ use desk_platform::store::{Db, args};
 use desk_platform::{Desk, Timestamp};
 use serde::Deserialize;
 
-use super::Conversation;
 use super::channel::{CALL, VOICEMAIL};
 use super::events::ConversationAnswered;
 use super::message::{Content, Kind, Message};
 use super::timing::Outcome;
+use super::{Conversation, State};
 use crate::calls::events::TicketEnded;
 use crate::contacts::Person;
 use crate::ids::{CallId, ContactId, ConversationId};
@@ -40,7 +40,7 @@ pub(super) async fn record(desk: &Desk, db: &mut Db, ended: &TicketEnded) -> Res
     let Some(call) = db.one::<OutboundCall>(sql, args![&ended.ticket]).await? else {
         return Ok(());
     };
-    for id in find_open(db, &call).await? {
+    for id in find_open_at_start(db, &call).await? {
         let found = match Conversation::lock(desk, db, &id).await {
             // This instance lacks the key of minors, and a refusal would delay the mesh's other events.
             Err(error) if error.is::<Refusal>() => None,
@@ -53,15 +53,17 @@ pub(super) async fn record(desk: &Desk, db: &mut Db, ended: &TicketEnded) -> Res
     Ok(())
 }
 
-async fn find_open(db: &mut Db, call: &OutboundCall) -> Result<Vec<ConversationId>> {
+/// An agent often resolves a voicemail while still talking to the customer.
+async fn find_open_at_start(db: &mut Db, call: &OutboundCall) -> Result<Vec<ConversationId>> {
     let Some(person) = Person::find(db, &call.contact_id).await? else { return Ok(Vec::new()) };
     let (ids, mut values) = person.ids();
     values.push(call.entered_at.into());
+    let start = values.len();
     let sql = format!(
-        "SELECT id FROM conversation WHERE contact_id IN ({ids}) AND created_at <= ${} \
-         AND kind IN ('{VOICEMAIL}', '{CALL}') AND state IN ('waiting', 'active') \
-         ORDER BY contact_id, id LIMIT {CONVERSATIONS_MAX}",
-        values.len()
+        "SELECT id FROM conversation WHERE contact_id IN ({ids}) AND created_at <= ${start} \
+         AND kind IN ('{VOICEMAIL}', '{CALL}') \
+         AND (state IN ('waiting', 'active') OR (state = 'closed' AND closed_at >= ${start})) \
+         ORDER BY contact_id, id LIMIT {CONVERSATIONS_MAX}"
     );
     db.all(&sql, values).await
 }
@@ -76,7 +78,8 @@ impl Conversation {
         };
         self.add(db, &mut Message::new(Kind::Event, &call.agent, content)).await?;
         let is_reply = call.result == "answered"
-            && self.owner() == Some(&call.agent)
+            && self.state != State::Waiting
+            && self.agent.as_ref() == Some(&call.agent)
             && self.received_at <= Some(call.entered_at);
         if is_reply {
             let at = call.entered_at + Duration::from_millis(call.wait_ms.unsigned_abs());
@@ -84,6 +87,7 @@ impl Conversation {
             self.row.transferred_by = None;
             self.row.answered_at.get_or_insert(at);
             self.end_response(db, Outcome::Answered, at).await?;
+            self.correct_no_reply(db, call.entered_at, at).await?;
             publish(desk, db, ConversationAnswered { conversation_id: self.id.clone() }).await?;
         }
         self.save(db).await

@@ -121,6 +121,26 @@ impl Conversation {
         db.run(sql, values).await.map(drop)
     }
 
+    /// Counts a response as answered at `at` if it was running at `dialed_at`, and has since ended without a reply.
+    pub(super) async fn correct_no_reply(
+        &self,
+        db: &mut Db,
+        dialed_at: Timestamp,
+        at: Timestamp,
+    ) -> Result<()> {
+        let sql = "SELECT id, started_at FROM timing WHERE conversation_id = $1 AND outcome = $2 \
+            AND started_at <= $3 AND ended_at >= $3";
+        let ended: Option<(String, Timestamp)> =
+            db.one(sql, args![&self.id, label(&Outcome::NoReply), dialed_at]).await?;
+        let Some((id, since)) = ended else { return Ok(()) };
+        let business = BusinessHours::of_queue(db, &self.queue).await?.between(since, at);
+        let [duration_ms, business_ms] = [at.since(since), business].map(millis);
+        let sql = "UPDATE timing SET ended_at = $2, outcome = $3, duration_ms = $4, business_ms = $5 WHERE id = $1";
+        db.run(sql, args![id, at, label(&Outcome::Answered), duration_ms, business_ms])
+            .await
+            .map(drop)
+    }
+
     /// Records that a web visitor has left without an answer.
     pub async fn abandon(&mut self, db: &mut Db) -> Result<()> {
         self.end_response(db, Outcome::Abandoned, now()).await
