@@ -57,6 +57,8 @@ pub(crate) struct MessageView {
     /// The status of each recipient of its e-mail, from the first attempt on.
     deliveries: Vec<Delivery>,
     is_automatic: bool,
+    /// The request for a rating, or what follows it.
+    is_survey: bool,
     /// What it refers to, or which kind of structured content its text stands for.
     context: Vec<MessageContext>,
     edit: Option<Edit>,
@@ -112,6 +114,7 @@ impl From<Message> for MessageView {
             problem: content.problem,
             deliveries: if kind == Kind::Outbound { content.deliveries.0 } else { Vec::new() },
             is_automatic: content.is_automatic,
+            is_survey: content.is_survey,
             context: content.context,
             edit: content.edit,
             is_deleted: content.is_deleted,

@@ -73,7 +73,11 @@ function Entries() {
           {text}
           {found && (
             <p class="truncate small secondary">
-              <bdi>{customerName(found)}</bdi> · <bdi>{excerptOf(found, "question")}</bdi>
+              <bdi>{customerName(found)}</bdi> ·{" "}
+              {/* Under a mention, the customer's words would be taken for the colleague's. */}
+              <bdi>
+                {entry.kind === "mention" ? mediumName(found) : excerptOf(found, "question")}
+              </bdi>
             </p>
           )}
         </div>

@@ -75,7 +75,7 @@ function Text({ message, isMail }: { message: Message; isMail: boolean }) {
   );
 }
 
-function useAuthor({ kind, author, mail }: Message, conversation: Conversation) {
+function useAuthor({ kind, author, mail, is_survey }: Message, conversation: Conversation) {
   const nameOf = useAuthorNames();
   const isOwn = author === me.value?.user?.id;
   if (kind === "inbound") {
@@ -100,7 +100,7 @@ function useAuthor({ kind, author, mail }: Message, conversation: Conversation) 
       ),
     };
   return {
-    name: isOwn ? t("You") : nameOf(author),
+    name: isOwn ? t("You") : is_survey ? t("Automatic") : nameOf(author),
     avatar: (
       <span class={`avatar ${isOwn ? "busy" : ""}`}>
         {/^(bot$|rule:)/.test(author) ? <Icon name="bolt" /> : initials(nameOf(author))}
