@@ -11,7 +11,6 @@
 //! - [`load`]: calls through a user's own mesh.
 //! - [`drill`]: a fault under calls, written down in a file, and whether the calls survived it.
 
-mod busy;
 pub mod demo;
 pub mod drill;
 pub mod endpoint;
@@ -19,6 +18,8 @@ pub mod lab;
 pub mod live;
 pub mod load;
 pub mod peers;
+pub mod pki;
+pub mod process;
 mod quality;
 pub mod rng;
 pub mod screen;
@@ -26,4 +27,5 @@ pub mod speech;
 #[cfg(test)]
 mod testing;
 pub mod udp;
+pub mod wait;
 pub mod wan;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use mesh_host::diagnosis::facts::ControlFacts;
 
-use crate::driver::wall_ms;
+use crate::clock::wall_ms;
 use crate::wal::Health;
 
 /// The disk's latency is the median of this many writes, because a single slow one means little.

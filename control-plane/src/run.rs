@@ -20,13 +20,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::accept::{self, ClientAuth};
-use crate::admin;
 use crate::api::{self, Api, CertificateIssuer, Cluster};
-use crate::archive;
-use crate::audit;
-use crate::check;
 use crate::config::{Config, Member};
-use crate::dns;
 use crate::driver::{self, Driver, DriverError, Progress};
 use crate::hub::Hub;
 use crate::liveness::Liveness;
@@ -34,11 +29,11 @@ use crate::pace::Pace;
 use crate::peer::{self, Outboxes, Peers, Sender, channel};
 use crate::pki::signer::Signer;
 use crate::problem::Problem;
-use crate::raft_log;
 use crate::snapshot::inbox::Inbox;
 use crate::tls::Credentials;
 use crate::tls::rotation::Rotation;
 use crate::wal::{Health, Opened, Options, Owner, Wal, WalError};
+use crate::{admin, archive, audit, check, dns, raft_log};
 
 /// Open requests get this long to end.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -378,7 +373,8 @@ fn restore(config: &Config) -> Result<Restored, RunError> {
     let id = config.node.id;
     let (_, newest) = levels(config);
     let check = |restored: &control_core::replica::Restored| check_start(id, newest, restored);
-    let opened = Wal::open(&config.node.data_dir, &owner, &random_id(), options, &check)?;
+    let opened =
+        Wal::open(&config.node.data_dir, &owner, &crate::random::random_id(), options, &check)?;
     let Opened { wal, restored, repair, incarnation } = opened;
     let mut others = BTreeMap::new();
     for member in config.peers() {
@@ -449,16 +445,4 @@ fn joining(config: &Config, incarnation: &str) -> ClusterMember {
 fn levels(config: &Config) -> (u32, u32) {
     let (oldest, newest) = LEVELS;
     (oldest, config.node.feature_level_max.unwrap_or(newest).clamp(oldest, newest))
-}
-
-/// Returns 128 random bits, for names that must never meet.
-pub(crate) fn random_id() -> String {
-    let mut bytes = [0u8; 16];
-    let random = rustls::crypto::aws_lc_rs::default_provider().secure_random;
-    if random.fill(&mut bytes).is_err() {
-        // Without entropy there is no TLS either; the clock still makes it unlike another node's.
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        bytes = now.as_nanos().to_le_bytes();
-    }
-    crate::hex::hex(&bytes)
 }

@@ -10,9 +10,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use chaos::lab::process::{Process, start_in};
 use chaos::peers::browser::{Browser, BrowserOptions, Engine};
-use chaos::peers::{check_installed, eventually};
+use chaos::peers::check_installed;
+use chaos::process::{Process, start_in};
+use chaos::wait::eventually;
 use tempfile::TempDir;
 
 use crate::container::{Container, Debian, SSH};

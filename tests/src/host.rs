@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use chaos::lab::bin_dir;
-use chaos::lab::process::ProcessSpec;
+use chaos::process::ProcessSpec;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tempfile::TempDir;
 

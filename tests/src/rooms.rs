@@ -9,10 +9,9 @@ use chaos::endpoint::now;
 use chaos::endpoint::tones::TonePhone;
 use chaos::lab::{Mesh, Site, Topology, bin_dir};
 use chaos::peers::browser::{Browser, BrowserOptions, Engine, Library, Page, Phone, PhoneOptions};
+use chaos::wait::eventually;
 use proto::time::Instant;
 use serde_json::{Value, json};
-
-use crate::peers::eventually;
 
 /// The tones are far apart, because browsers send theirs loudly, and above the notes of the hold music.
 pub const CALLER_HZ: u16 = 1_100;
@@ -198,7 +197,7 @@ impl Team {
 
     /// Waits until the nodes mix nothing, then stops them all. The caller must keep hearing `hz`.
     pub async fn check_direct(&mut self, caller: &Party, hz: u16) -> Result<()> {
-        use chaos::lab::process::Signal;
+        use chaos::process::Signal;
 
         let is_unmixed = async || Ok((self.stage.sum("pop_app_rooms").await == 0.0).then_some(()));
         eventually("no node mixes the call", TIMEOUT, is_unmixed).await?;

@@ -109,7 +109,7 @@ impl Scene {
                 continue;
             }
             let what = format!("{} has no call left", site.id);
-            crate::peers::eventually(&what, timeout, async || {
+            chaos::wait::eventually(&what, timeout, async || {
                 Ok((self.metric(&node, "pop_calls_active").await? == 0.0).then_some(()))
             })
             .await?;
@@ -120,7 +120,7 @@ impl Scene {
     /// Waits until a POP's copy on disk has everything that was provisioned.
     pub async fn copy_on_disk(&self, pop: &str) -> Result<()> {
         let path = self.mesh.dir().join("data").join(pop).join("view");
-        crate::peers::eventually("the view is on disk", SOON, async || {
+        chaos::wait::eventually("the view is on disk", SOON, async || {
             let bytes = std::fs::read(&path).unwrap_or_default();
             let journal = std::fs::read(path.with_extension("journal")).unwrap_or_default();
             let view = View::read_from(std::io::Cursor::new(bytes), journal.as_slice()).ok();
@@ -143,7 +143,7 @@ impl Scene {
     pub async fn wait_for_cdrs(&self, pop: &str, count: usize) -> Result<Vec<Value>> {
         let mut records = Vec::new();
         let wanted = format!("{count} CDRs at {pop}");
-        crate::peers::eventually(&wanted, SOON, async || {
+        chaos::wait::eventually(&wanted, SOON, async || {
             records = self.cdrs(pop)?;
             Ok((records.len() >= count).then_some(()))
         })

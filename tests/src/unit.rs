@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use chaos::lab::process::{Process, ProcessSpec};
 use chaos::lab::{Mesh, Node};
+use chaos::process::{Process, ProcessSpec};
 use rustix::process::{Resource, getrlimit};
 
 use crate::host::Host;

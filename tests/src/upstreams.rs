@@ -7,11 +7,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use chaos::endpoint::{Agent, Config, Dial, End, Report};
 use chaos::lab::{Node, SIP_PORT, admin};
+use chaos::wait::eventually;
 use chaos::wan::{Profile, Wan};
 use pop_media::codec::Codec;
 use serde_json::Value;
 
-use crate::peers::eventually;
 use crate::scene::{SIN, SOON, Scene};
 
 /// One way of the paths that share no upstream.

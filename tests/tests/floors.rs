@@ -80,9 +80,30 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     ("control-plane", "control-core mesh-host mesh-identity mesh-storage proto"),
     (
+        "meshctl-client",
+        "control-core control-plane mesh-formats mesh-host mesh-identity mesh-storage mesh-web \
+         mesh-workbook proto",
+    ),
+    ("meshctl-proxy", "control-plane mesh-host mesh-identity mesh-storage mesh-web meshctl-client"),
+    (
+        "meshctl-host",
+        "control-core control-plane mesh-host mesh-identity mesh-storage mesh-web meshctl-client \
+         meshctl-proxy proto",
+    ),
+    (
+        "meshctl-views",
+        "mesh-host mesh-identity meshctl-client meshctl-host meshctl-proxy pop-core proto",
+    ),
+    (
+        "meshctl-gateway",
+        "control-core control-plane mesh-formats mesh-host mesh-identity mesh-web meshctl-client \
+         meshctl-views proto",
+    ),
+    (
         "meshctl",
         "control-core control-plane mesh-formats mesh-host mesh-identity mesh-numbers mesh-storage \
-         mesh-web mesh-workbook pop-core proto",
+         mesh-workbook meshctl-client meshctl-gateway meshctl-host meshctl-proxy meshctl-views \
+         pop-core proto",
     ),
     ("desk-platform", "desk-encoder mesh-host mesh-identity mesh-storage mesh-web proto"),
     (
@@ -390,15 +411,60 @@ fn imports_of(core: &str) -> sources::Imports {
     sources::imports(&sources::read(&tests::root().join(core).join("src")))
 }
 
+const CONTROL: &str = "control-plane";
+const SHELL: &str = "pop-node/shell";
+
+/// The imports that close a cycle: crate, module, imported module, and why. The list may only shrink.
+const CYCLES: &[(&str, &str, &str, &str)] = &[
+    ("chaos", "endpoint", "lab", "an endpoint finds its addresses from a lab's site"),
+    (CONTROL, "config", "archive", "the type of a setting is defined where it is used"),
+    (CONTROL, "config", "audit", "likewise"),
+    (CONTROL, "config", "dns", "likewise"),
+    (
+        CONTROL,
+        "health_metrics",
+        "wal",
+        "it reports the state of the disk, and the log records its sync times",
+    ),
+    (CONTROL, "peer", "driver", "raft messages pass in both directions"),
+    (CONTROL, "peer", "liveness", "pings between peers carry the POPs' liveness"),
+    (CONTROL, "rescue", "archive", "an archive holds backups, and a restore reads from either"),
+    (CONTROL, "snapshot", "driver", "the sender tells the driver how a transfer ended"),
+    (CONTROL, "snapshot", "peer", "the sender connects as a peer link does"),
+    (CONTROL, "telemetry", "dns", "a metric takes the type that it counts"),
+    (CONTROL, "telemetry", "wal", "likewise"),
+    (CONTROL, "tls", "check", "rotation checks a new certificate as the start does"),
+    (CONTROL, "tls", "peer", "rotation hands a new certificate to the links"),
+    (SHELL, "callers", "admin", "it asks signaling through the admin port's helper"),
+    (SHELL, "callers", "check", "its start fails with a problem of `pop-node check`"),
+    (SHELL, "callers", "signaling", "signaling asks for verdicts, and gets them as requests"),
+    (SHELL, "config", "bgp", "a section of the file is read where it is used"),
+    (SHELL, "config", "export", "likewise"),
+    (SHELL, "config", "outbox", "likewise"),
+    (SHELL, "facts", "admin", "the admin port serves the facts, which include its page"),
+    (SHELL, "signaling", "run", "the phones' thread starts with the error and queue size of `run`"),
+    (SHELL, "tls", "control", "rotation hands a new certificate to the connections"),
+    (SHELL, "tls", "link", "likewise"),
+];
+
 #[test]
-fn no_modules_of_a_core_or_of_desk_import_each_other() {
+fn no_modules_import_each_other_unless_that_is_listed() {
     let mut cycles = Vec::new();
-    for core in [
+    for dir in [
+        "chaos",
         "pop-node/media",
         "pop-node/sip",
         "pop-node/core",
         "pop-node/app/core",
+        SHELL,
+        CONTROL,
         "control-plane/core",
+        "control-plane/meshctl/client",
+        "control-plane/meshctl/proxy",
+        "control-plane/meshctl/host",
+        "control-plane/meshctl/views",
+        "control-plane/meshctl/gateway",
+        "control-plane/meshctl",
         "control-plane/desk/core",
         "control-plane/desk/encoder",
         "control-plane/desk/platform",
@@ -409,9 +475,16 @@ fn no_modules_of_a_core_or_of_desk_import_each_other() {
         "control-plane/desk/operations",
         "control-plane/desk",
     ] {
-        let imports = imports_of(core);
+        let mut imports = imports_of(dir);
+        for (_, from, to, _) in CYCLES.iter().filter(|(listed, ..)| *listed == dir) {
+            let removed = imports.get_mut(*from).and_then(|named| named.remove(*to));
+            assert!(
+                removed.is_some(),
+                "{dir}: {from} no longer imports {to}: remove it from CYCLES"
+            );
+        }
         let found = imports.keys().filter_map(|module| sources::cycle(&imports, module));
-        cycles.extend(found.map(|cycle| format!("{core}: {}", cycle.join(", "))));
+        cycles.extend(found.map(|cycle| format!("{dir}: {}", cycle.join(", "))));
     }
     assert!(cycles.is_empty(), "move what these modules share to a module below them: {cycles:#?}");
 }

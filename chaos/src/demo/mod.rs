@@ -19,7 +19,6 @@ use clap::Args;
 pub use self::console::Console;
 pub use self::plan::QUEUE_NUMBER;
 pub use self::sandbox::Sandbox;
-use crate::busy;
 use crate::drill::{self, Drill};
 use crate::lab::{self, Topology};
 use crate::screen::Screen;
@@ -148,7 +147,8 @@ async fn run_drill(
          responding, and the other regions have to take over its calls.\n",
         drill.first_fault().as_secs()
     ));
-    let (outcome, warning) = busy::monitor(Box::pin(drill::perform(drill, settings, screen))).await;
+    let (outcome, warning) =
+        drill::busy::monitor(Box::pin(drill::perform(drill, settings, screen))).await;
     screen.line("");
     if let Ok(outcome) = &outcome {
         for run in &outcome.runs {

@@ -16,8 +16,8 @@ use super::carriers::Carriers;
 use super::file::{Drill, Flow, Kind, Load, Shares};
 use super::phones;
 use crate::endpoint::{Agent, Config, Dial, Live, Reinvite, Reply, Report, Side};
-use crate::lab::pki::Files;
 use crate::lab::{Mesh, Site};
+use crate::pki::Files;
 
 /// All agents and what they reported so far.
 #[derive(Debug)]

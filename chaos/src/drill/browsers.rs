@@ -28,9 +28,10 @@ use crate::lab::{Mesh, SIP_PORT, Topology};
 use crate::peers::browser::{
     Browser, BrowserOptions, CallState, Engine, Library, Page, Phone, PhoneOptions,
 };
+use crate::peers::check_installed;
 use crate::peers::sipp::{Running, Scenario, Sipp};
-use crate::peers::{check_installed, eventually};
 use crate::screen::Screen;
+use crate::wait::eventually;
 use crate::wan::{Net, Site};
 
 const ENGINES: [Engine; 2] = [Engine::Chromium, Engine::Firefox];

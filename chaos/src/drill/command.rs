@@ -78,7 +78,7 @@ pub async fn run(options: &Options, screen: &mut Screen) -> Result<bool> {
         from: options.from.clone(),
     };
     let (outcome, warning) =
-        crate::busy::monitor(Box::pin(perform(drill, &settings, progress))).await;
+        super::busy::monitor(Box::pin(perform(drill, &settings, progress))).await;
     if let Some(warning) = warning.filter(|_| !outcome.as_ref().is_ok_and(Outcome::holds)) {
         progress.line(&warning);
     }

@@ -22,8 +22,9 @@ use crate::endpoint::{self, Agent, Bye, Config, Dial, End, Live, Report, tape};
 use crate::lab::{Mesh, SIP_PORT};
 use crate::peers::baresip::{Baresip, Phone, SILENCE_BEFORE, SPEECH};
 use crate::peers::sipp::{Running, Scenario, Sipp};
-use crate::peers::{check_installed, eventually, read_wav};
+use crate::peers::{check_installed, read_wav};
 use crate::speech::{Voice, likeness, samples};
+use crate::wait::eventually;
 
 /// Numbers of these calls begin here.
 const EXTERNAL_CALLS_FROM: u32 = 2_000_000;

@@ -6,8 +6,8 @@ use anyhow::Result;
 
 use super::fault::{Target, Verb};
 use crate::lab::host_fault::HostFault;
-use crate::lab::process::Signal;
 use crate::lab::{AppSite, Mesh, Node, Topology};
+use crate::process::Signal;
 use crate::wan::Profile;
 
 /// Injects faults and undoes them.

@@ -18,6 +18,7 @@
 mod account;
 pub(crate) mod agents;
 mod browsers;
+pub(crate) mod busy;
 pub mod carriers;
 mod command;
 mod domains;

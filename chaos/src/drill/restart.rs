@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 
 use super::timeline::Timeline;
-use crate::lab::process::Signal;
 use crate::lab::{Mesh, Node};
-use crate::peers::eventually;
+use crate::process::Signal;
 use crate::screen::Screen;
+use crate::wait::eventually;
 
 /// How long a restart waits for another POP to keep up.
 const CAPACITY_TIMEOUT: Duration = Duration::from_secs(120);

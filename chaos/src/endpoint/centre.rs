@@ -17,7 +17,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::lab::AppSite;
-use crate::peers::eventually;
+use crate::wait::eventually;
 
 /// A node says `alive` each second, and a client moves on when that is 2 s late.
 const SILENCE_MAX: Duration = Duration::from_secs(3);

@@ -153,7 +153,7 @@ pub struct Config {
     /// It says back what it hears, in calls with PCMU.
     pub echoes: bool,
     /// With a certificate it speaks TLS, and only that.
-    pub tls: Option<crate::lab::pki::Files>,
+    pub tls: Option<crate::pki::Files>,
     /// With accounts it plays phones, which speak TLS only to that port of a POP, and UDP otherwise.
     pub accounts: Vec<register::Account>,
     /// The one-way delay of SIP and RTP to and from each of these hosts.

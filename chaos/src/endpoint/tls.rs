@@ -17,7 +17,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection};
 use socket2::{Domain, Socket, Type};
 
-use crate::lab::pki::Files;
+use crate::pki::Files;
 
 /// The tokens of calls stay below this one, and those of connections follow it.
 pub(super) const LISTENER: Token = Token(usize::MAX / 2);

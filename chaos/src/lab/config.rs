@@ -7,8 +7,8 @@ use anyhow::{Context, Result};
 use serde::Serialize;
 
 use super::address::{WS_PORT, WSS_PORT};
-use super::pki::Files;
 use super::{BMP_PORT, Routers};
+use crate::pki::Files;
 
 #[derive(Serialize)]
 struct Tls<'a> {

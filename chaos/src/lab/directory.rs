@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use anyhow::{Context, Result, bail};
 use tempfile::TempDir;
 
-use super::process;
+use crate::process;
 
 #[derive(Debug)]
 pub(super) enum Directory {

@@ -12,9 +12,7 @@ pub mod config;
 pub mod desk;
 mod directory;
 pub mod host_fault;
-pub mod pki;
 mod plan;
-pub mod process;
 pub mod provision;
 pub mod relay;
 pub mod routers;
@@ -39,12 +37,13 @@ pub use apps::{AppSite, Apps};
 pub use directory::abandon;
 use directory::{Directory, directory, forget_directory};
 use plan::Plan;
-use process::{Process, ProcessSpec};
 use proto::identity::{Identity, Kind};
 use provision::Client;
 pub use site::Site;
 pub use topology::{Routers, Topology};
 
+use crate::pki;
+use crate::process::{self, Process, ProcessSpec};
 use crate::wan::{TcpWan, Wan};
 
 /// Where the executables of this build are: beside the running one.

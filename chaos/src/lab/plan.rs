@@ -7,8 +7,9 @@ use anyhow::{Context, Result};
 use proto::identity::{Identity, Kind};
 
 use super::address::{ADMIN_PORT, API_PORT, API_PROXY_PORT, Block, OVERLAY_PORT, SIP_PORT};
-use super::process::ProcessSpec;
-use super::{AppSite, Member, Node, Site, Topology, config, pki};
+use super::{AppSite, Member, Node, Site, Topology, config};
+use crate::pki;
+use crate::process::ProcessSpec;
 use crate::wan::{TcpProxy, UpstreamProxy};
 
 /// Everything `prepare` derives from the topology.

@@ -24,7 +24,7 @@ use proto::control::{
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-use super::pki::Files;
+use crate::pki::Files;
 
 /// How long one call goes on trying.
 pub const RETRY_TIMEOUT: Duration = Duration::from_secs(20);

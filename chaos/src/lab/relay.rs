@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::peers::eventually;
+use crate::wait::eventually;
 
 const HOLD_TIMEOUT: Duration = Duration::from_secs(20);
 const RECORDED_BYTES_MAX: usize = 1 << 20;

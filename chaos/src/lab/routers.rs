@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::process::{Process, ProcessSpec, start_in};
+use crate::process::{Process, ProcessSpec, start_in};
 
 /// BGP without rights; FRR dials there, GoBGP listens.
 const PORT: u16 = 1790;

@@ -41,7 +41,7 @@ impl Site {
     pub async fn wait_for_phones(&self, count: usize, timeout: Duration) -> Result<()> {
         let what = format!("{count} phones are registered at {}", self.id);
         let mut found = 0;
-        let waited = crate::peers::eventually(&what, timeout, async || {
+        let waited = crate::wait::eventually(&what, timeout, async || {
             tokio::time::sleep(Duration::from_millis(100)).await;
             let page = admin::get(self.admin, "/metrics").await.unwrap_or_default();
             let series = page.lines().filter(|line| line.starts_with("pop_phones_registered"));

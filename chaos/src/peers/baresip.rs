@@ -11,10 +11,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::{eventually, tone, write_wav};
-use crate::lab::pki::Files;
-use crate::lab::process::{Process, start_in};
+use super::{tone, write_wav};
+use crate::pki::Files;
+use crate::process::{Process, start_in};
 use crate::speech::{Voice, samples};
+use crate::wait::eventually;
 
 /// Where Debian puts its modules, below the library directory of the architecture or not.
 const MODULES: [&str; 2] = ["/usr/lib/baresip/modules", "/usr/local/lib/baresip/modules"];

@@ -8,8 +8,8 @@ use anyhow::{Context, Result, ensure};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 
-use super::eventually;
-use crate::lab::process::{Signal, signal_tree};
+use crate::process::{Signal, signal_tree};
+use crate::wait::eventually;
 
 const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 

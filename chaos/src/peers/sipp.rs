@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use crate::lab::process::{Process, start_in};
+use crate::process::{Process, start_in};
 
 /// Which side, and by which scenario.
 #[derive(Debug, Clone, Copy)]

@@ -12,14 +12,12 @@ use clap::{Args, Subcommand};
 use control_core::state::audit::Verifier;
 use control_plane::audit::{self, Row, head, hex};
 use control_plane::signature::Trust;
+use meshctl_client::mesh::{LIST_BYTES_MAX, Mesh};
+use meshctl_client::table::{Layout, Printer, or_dash};
+use meshctl_client::values::{Pages, Read, moment};
 use proto::control::audit_client::AuditClient;
 use proto::control::{AuditRow, ListAuditRequest, ListAuditResponse, ReadOptions};
 use serde_json::json;
-
-use crate::cli::{Pages, Read};
-use crate::connect::{LIST_BYTES_MAX, Mesh};
-use crate::table::{Layout, Printer, or_dash};
-use crate::values::moment;
 
 /// Rows of one page.
 const PAGE: u32 = 5_000;
@@ -286,11 +284,11 @@ async fn export(path: &Path, mesh: &Mesh, printer: &Printer) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use control_core::state::State;
+    use meshctl_client::table::Output;
     use proto::control::Trunk;
     use proto::raft::{Command, command};
 
     use super::*;
-    use crate::cli::Output;
 
     fn rows() -> Vec<AuditRow> {
         let mut state = State::bootstrap(&[1]);

@@ -4,15 +4,14 @@ use std::net::IpAddr;
 
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
+use meshctl_client::mesh::Mesh;
+use meshctl_client::survey;
+use meshctl_client::table::Printer;
 use proto::control::pop_question::About;
 use proto::control::pops_client::PopsClient;
 use proto::control::{BansQuestion, LiftBanRequest};
 use serde::Deserialize;
 use serde_json::json;
-
-use crate::connect::Mesh;
-use crate::survey;
-use crate::table::Printer;
 
 #[derive(Subcommand)]
 pub(crate) enum Bans {

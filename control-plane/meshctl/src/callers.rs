@@ -8,18 +8,19 @@ use csv::StringRecord;
 use encoding_rs::Encoding;
 use mesh_host::input::Limit;
 use mesh_workbook::SheetOptions;
+use meshctl_client::mesh::Mesh;
+use meshctl_client::table::{Printer, note};
+use meshctl_client::text;
+use meshctl_client::values::Read;
+use meshctl_client::write::{Write, options};
 use proto::control::callers_client::CallersClient;
 use proto::control::{CallerList, EditCallersRequest, GetCallersRequest, GetCallersResponse};
 use proto::screening::LIST_MAX;
 use serde_json::json;
 use tonic::Code;
 
-use crate::cli::{Read, Write};
-use crate::connect::{Mesh, options};
 use crate::numbers::typed::{self, NumberFormat};
 use crate::rows::{self, RowErrors, SEPARATORS, word};
-use crate::table::{Printer, note};
-use crate::text;
 
 const FILE_LIMIT: Limit =
     Limit { file_mib: 64, line_mib: 1, fix: "remove the columns that have no numbers" };

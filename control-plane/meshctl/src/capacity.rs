@@ -6,17 +6,16 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use meshctl_client::mesh::Mesh;
+use meshctl_client::table::{Printer, or_dash, table};
+use meshctl_client::values::{counted, duration_ms};
+use meshctl_client::voters::{too_few_without, voters};
+use meshctl_client::{sites, survey};
 use pop_core::capacity::{self, Demand, Forecast, Plan, PopLoad, UnitCosts};
 use proto::control::CapacityQuestion;
 use proto::control::pop_question::About;
 use serde::Serialize;
 use serde_json::json;
-
-use crate::connect::Mesh;
-use crate::table::{Printer, or_dash, table};
-use crate::values::{counted, duration_ms};
-use crate::voters::{too_few_without, voters};
-use crate::{sites, survey};
 
 #[derive(clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -85,7 +84,7 @@ pub(crate) fn plan(options: &PlanOptions, printer: &Printer) -> Result<()> {
         options;
     let [hold, recovery] = [options.hold, options.recovery].map(Duration::from_millis);
     let costs: UnitCosts = match &options.costs {
-        Some(path) => toml::from_str(&crate::text::read(path)?)
+        Some(path) => toml::from_str(&meshctl_client::text::read(path)?)
             .with_context(|| format!("--costs {}", path.display()))?,
         None => UnitCosts::default(),
     };

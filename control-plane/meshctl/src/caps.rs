@@ -2,16 +2,17 @@
 
 use anyhow::Result;
 use clap::{ArgGroup, Args, Subcommand};
+use meshctl_client::mesh::Mesh;
+use meshctl_client::refusal::Refusal;
+use meshctl_client::table::{Printer, or_dash};
+use meshctl_client::values::Read;
+use meshctl_client::write::{Write, options};
 use proto::caps::{CALLS, SETUPS};
 use proto::control::caps_client::CapsClient;
 use proto::control::{Cap, CapLedger, CapShare, DeleteCapRequest, ListRequest, PutCapRequest};
 use serde_json::{Value, json};
 
-use crate::cli::{Read, Write};
-use crate::connect::{Mesh, options};
 use crate::destinations::destination;
-use crate::refusal::Refusal;
-use crate::table::{Printer, or_dash};
 
 const HEAD: [&str; 6] = ["CAP", "FOR", "CALLS", "SETUPS/S", "MINUTES TODAY", "SHARES"];
 
@@ -83,9 +84,7 @@ pub(crate) async fn run(command: Caps, mesh: &Mesh, printer: &Printer) -> Result
                 grace_minutes: put.grace_minutes.unwrap_or(0),
                 ..Cap::default()
             };
-            let request = PutCapRequest { options: options(&put.write), cap: Some(cap.clone()) };
-            let ask = async |channel, request| CapsClient::new(channel).put(request).await;
-            let revision = mesh.call(request, ask).await?.header.unwrap_or_default().revision;
+            let revision = self::put(cap.clone(), &put.write, mesh).await?;
             let sentence = format!("cap {} stored at revision {revision}", cap.cap_id);
             printer.done(&json!({ "cap": cap.cap_id, "revision": revision }), &sentence)
         }
@@ -110,7 +109,13 @@ pub(crate) async fn run(command: Caps, mesh: &Mesh, printer: &Printer) -> Result
     }
 }
 
-async fn fetch(read: Read, mesh: &Mesh) -> Result<Vec<(Cap, CapLedger)>> {
+pub(crate) async fn put(cap: Cap, write: &Write, mesh: &Mesh) -> Result<u64> {
+    let request = PutCapRequest { options: options(write), cap: Some(cap) };
+    let ask = async |channel, request| CapsClient::new(channel).put(request).await;
+    Ok(mesh.call(request, ask).await?.header.unwrap_or_default().revision)
+}
+
+pub(crate) async fn fetch(read: Read, mesh: &Mesh) -> Result<Vec<(Cap, CapLedger)>> {
     let request = ListRequest { read: read.options(), ..<_>::default() };
     let ask = async |channel, request| CapsClient::new(channel).list(request).await;
     let answer = mesh.call(request, ask).await?;

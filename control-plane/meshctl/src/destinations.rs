@@ -2,18 +2,17 @@
 
 use anyhow::Result;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
+use meshctl_client::mesh::{LIST_BYTES_MAX, Mesh};
+use meshctl_client::table::{Layout, Printer, or_dash};
+use meshctl_client::values::{Pages, Read, moment};
+use meshctl_client::write::{Write, options};
+use meshctl_client::{review, tenants};
 use proto::control::caps_client::CapsClient;
 use proto::control::{
     DestinationEdit, DestinationRules, EditDestinationsRequest, ListRequest, OnChange,
     SuddenChange, Warning,
 };
 use serde_json::{Value, json};
-
-use crate::cli::{Read, Write};
-use crate::connect::{LIST_BYTES_MAX, Mesh, options};
-use crate::table::{Layout, Printer, or_dash};
-use crate::values::{Pages, moment};
-use crate::{review, tenants};
 
 #[derive(Subcommand)]
 pub(crate) enum Destinations {
@@ -101,24 +100,33 @@ pub(crate) async fn run(command: Destinations, mesh: &Mesh, printer: &Printer) -
         }
         Destinations::List { pages, read } => return list(pages, read, mesh, printer).await,
     };
-    let opened = edit.open.clone();
     let subject = match &tenant {
         Some(tenant) => format!("tenant/{tenant}"),
         None => format!("trunk/{}", trunk.unwrap_or_default()),
     };
-    let edit = Some(DestinationEdit { subject: subject.clone(), ..edit });
-    let request = EditDestinationsRequest { options: options(&write), edit };
-    let ask = async |channel, request| CapsClient::new(channel).edit_destinations(request).await;
-    let revision = mesh.call(request, ask).await?.header.unwrap_or_default().revision;
+    let (revision, warnings) =
+        self::edit(DestinationEdit { subject: subject.clone(), ..edit }, &write, mesh).await?;
     let sentence = format!("destinations of {subject} changed at revision {revision}");
-    let warnings = match tenant.filter(|_| !opened.is_empty()) {
-        // The write has succeeded, and the caller may lack permission to read other rules.
-        Some(tenant) => obstacles(tenant, &opened, mesh).await.unwrap_or_default(),
-        None => Vec::new(),
-    };
     let warnings = review::print_warnings(warnings, printer);
     let document = json!({ "subject": subject, "revision": revision, "warnings": warnings });
     printer.done(&document, &sentence)
+}
+
+/// Returns the revision and the warnings.
+pub(crate) async fn edit(
+    edit: DestinationEdit,
+    write: &Write,
+    mesh: &Mesh,
+) -> Result<(u64, Vec<Warning>)> {
+    let request = EditDestinationsRequest { options: options(write), edit: Some(edit.clone()) };
+    let ask = async |channel, request| CapsClient::new(channel).edit_destinations(request).await;
+    let revision = mesh.call(request, ask).await?.header.unwrap_or_default().revision;
+    let warnings = match edit.subject.strip_prefix("tenant/").filter(|_| !edit.open.is_empty()) {
+        // The write has succeeded, and the caller may lack permission to read other rules.
+        Some(tenant) => obstacles(tenant.into(), &edit.open, mesh).await.unwrap_or_default(),
+        None => Vec::new(),
+    };
+    Ok((revision, warnings))
 }
 
 /// Warns of the tenant's trunks that have rules of their own, because a call must pass those too.

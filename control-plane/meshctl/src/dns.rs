@@ -14,12 +14,11 @@ use control_plane::dns::signer::{self, Signer};
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::opt::{ClientSubnet, EdnsOption};
 use hickory_proto::rr::{Name, RData, RecordType};
+use meshctl_client::mesh::Unreachable;
+use meshctl_client::table::Printer;
+use meshctl_host::connection::{self, Connection};
 use serde::Serialize;
 use serde_json::json;
-
-use crate::cli::Connection;
-use crate::connect::{self, Unreachable};
-use crate::table::Printer;
 
 #[derive(Subcommand)]
 pub(crate) enum Dns {
@@ -124,7 +123,7 @@ fn print_ds(zone: &Name, key: &Path, before: &str, printer: &Printer) -> Result<
 fn query_in_turn(show: &Show, connection: &Connection) -> Result<ZoneAnswers> {
     let mut servers = show.server.clone();
     if servers.is_empty() {
-        let endpoints = connect::endpoints(connection)?;
+        let endpoints = connection::endpoints(connection)?;
         let host = |at: &String| at.rsplit_once(':').map_or(at.clone(), |(host, _)| host.into());
         servers = endpoints.iter().map(|at| format!("{}:53", host(at))).collect();
     }

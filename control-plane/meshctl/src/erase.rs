@@ -7,15 +7,17 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use clap::Args;
 use mesh_numbers::{Error, Format};
+use meshctl_client::mesh::{LIST_BYTES_MAX, Mesh};
+use meshctl_client::survey;
+use meshctl_client::table::Printer;
+use meshctl_client::write::new_request_id;
 use proto::control::audit_client::AuditClient;
 use proto::control::pops_client::PopsClient;
 use proto::control::{EraseRequest, Erasure, ListPopsRequest};
 use proto::identity::CHILD_SUFFIX;
 use serde::{Deserialize, Serialize};
 
-use crate::connect::{LIST_BYTES_MAX, Mesh, new_request_id};
-use crate::table::Printer;
-use crate::{recording, survey};
+use crate::recordings;
 
 /// The polling interval while a POP is still scanning.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -102,7 +104,7 @@ pub(crate) async fn run(args: Erase, mesh: &Mesh, printer: &Printer) -> Result<E
 }
 
 async fn erase_recordings(mesh: &Mesh, calls: &BTreeSet<String>, dry_run: bool) -> Result<usize> {
-    if calls.is_empty() { Ok(0) } else { recording::erase(mesh, calls, dry_run).await }
+    if calls.is_empty() { Ok(0) } else { recordings::erase(mesh, calls, dry_run).await }
 }
 
 /// POPs and app nodes, also those that are lost: their disks still hold records.

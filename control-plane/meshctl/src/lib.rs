@@ -1,97 +1,74 @@
 //! `meshctl`: the operator's command.
 //!
-//! Talks to the public API of any control node; a write keeps its request id through all tries,
-//! so that it takes effect once. Prints a table for people or JSON for programs. Exit codes: 0
+//! A command is in the module of its name: here, or in `meshctl-host`, `meshctl-gateway` or `meshctl-proxy`.
+//! It prints a table for people or JSON for programs. Exit codes: 0
 //! done, 1 refused, 2 wrong arguments, 3 not reached or not answered, 4 `diff` found differences.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests read their own files"))]
 
-mod api_tokens;
+mod apply;
 mod apps;
+mod arguments;
 mod audit;
-mod backup;
 mod bans;
 mod callers;
 mod calls;
 mod capacity;
 mod caps;
-mod carrier;
 mod centres;
 mod cli;
 mod compliance;
-mod config;
 mod connect;
 mod control;
-mod data;
 mod destinations;
 mod dns;
-mod docs;
 mod doctor;
+mod domains;
+mod drills;
 mod erase;
-mod excerpt;
-mod gateway;
 mod grammar;
-mod host;
-mod hosts;
-mod hours;
-mod init;
-mod listen;
+mod health;
+mod menus;
 mod numbers;
 mod objects;
 mod paths;
-mod phone_list;
 mod phones;
 mod pki;
-mod pool;
-mod pop_state;
 mod pops;
 mod porting;
 mod prices;
-mod proxy;
-mod recording;
-mod recovery;
-mod refusal;
+mod recordings;
 mod remarks;
-mod review;
-mod revoke;
 mod roles;
-mod route_explain;
-mod route_policy;
 mod routes;
 mod rows;
-mod script;
-mod setup;
 mod sites;
 mod status;
-mod survey;
-mod table;
 mod takeovers;
 mod tenants;
-mod text;
+mod tickets;
 mod tokens;
-mod trace;
-mod trunk_test;
+mod top;
 mod trunks;
-mod up;
 mod upgrade;
-mod user_tokens;
-mod values;
-mod versions;
-mod views;
-mod voters;
 #[cfg(test)]
 mod workbook_tests;
 
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use audit::Audit;
 use clap::CommandFactory;
-use cli::{Cli, Command, Output, Pki};
-use connect::{Mesh, Unreachable};
-use control::Control;
-use refusal::Refusal;
-use table::Printer;
+use meshctl_client::excerpt;
+use meshctl_client::mesh::{Mesh, Unreachable, local_runtime};
+use meshctl_client::refusal::Refusal;
+use meshctl_client::table::{Output, Printer};
+use meshctl_host::{connection, hosts, init, setup, up};
+
+use self::audit::Audit;
+use self::cli::{Cli, Command};
+use self::control::{Control, data};
+use self::pki::{Pki, revoke};
+use self::trunks::{args, trace};
 
 /// A command that runs longer, such as `console`, follows the members meanwhile.
 const LONG_COMMAND: std::time::Duration = std::time::Duration::from_secs(5);
@@ -106,7 +83,7 @@ pub fn main() -> ExitCode {
             if let (Output::Table, Some(refusal)) = (output, error.downcast_mut::<Refusal>())
                 && let Ok(matches) = grammar::matches(std::env::args_os().collect())
             {
-                refusal.name_arguments(&matches);
+                arguments::name_arguments(refusal, &matches);
             }
             // A closed standard error changes nothing about the outcome.
             let _ = writeln!(io::stderr(), "{}", format_error(&error, output));
@@ -141,12 +118,14 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Pki(command @ (Pki::Init { .. } | Pki::Issue { .. })) => {
             pki::run(&command, &cli.connection, &printer)?;
         }
-        Command::Trunks(cli::Trunks::Options { word }) => {
+        Command::Trunks(args::Trunks::Options { word }) => {
             trunks::explain(word.as_deref(), &printer)?
         }
         Command::Prices(prices::Prices::Check(file)) => prices::check(&file, &printer)?,
-        Command::Menus(apps::menus::Menus::Check { file }) => apps::menus::check(&file, &printer)?,
-        Command::Phones(phones::Phones::Tokens(command)) => user_tokens::run(&command, &printer)?,
+        Command::Menus(menus::Menus::Check { file }) => menus::check(&file, &printer)?,
+        Command::Phones(phones::Phones::Tokens(command)) => {
+            phones::tokens::run(&command, &printer)?
+        }
         Command::Capacity(capacity::Capacity {
             command: Some(capacity::Command::Plan(options)),
             ..
@@ -156,25 +135,27 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             local_runtime()?.block_on(hosts::add(&command, &printer))?;
         }
         Command::Join(command) => {
-            local_runtime()?.block_on(hosts::join::run(&command, &printer))?
+            local_runtime()?.block_on(meshctl_host::join::run(&command, &printer))?
         }
-        Command::Backup(command) => recovery::backup::run(&command, &cli.connection, &printer)?,
-        Command::Restore(command) => recovery::restore::run(&command, &cli.connection, &printer)?,
+        Command::Backup(command) => meshctl_host::backup::run(&command, &cli.connection, &printer)?,
+        Command::Restore(command) => {
+            meshctl_host::restore::run(&command, &cli.connection, &printer)?
+        }
         Command::Supervised(command) => command.exec()?,
         Command::Init(command) => init::run(command, &printer)?,
         Command::Setup(command) => setup::run(&command, &printer)?,
         Command::Recordings(command) => {
-            local_runtime()?.block_on(recording::run(command, &cli.connection, &printer))?;
+            local_runtime()?.block_on(recordings::run(command, &cli.connection, &printer))?;
         }
-        Command::Proxy(command) => proxy::run(&command, &printer)?,
+        Command::Proxy(command) => meshctl_proxy::run(&command, &printer)?,
         Command::Serve(command) => {
-            local_runtime()?.block_on(gateway::team::run(command, &printer))?
+            local_runtime()?.block_on(meshctl_gateway::team::run(command, &printer))?
         }
         Command::Dns(command) => {
             dns::run(&command, &cli.connection, &printer)?;
         }
         Command::Audit(Audit::Verify { file: Some(dir), expect_last, signed: true }) => {
-            let ca = connect::ca_file(&cli.connection)?;
+            let ca = connection::ca_file(&cli.connection)?;
             audit::verify_signed(&dir, &ca, expect_last.as_deref(), &printer)?;
         }
         Command::Audit(Audit::Verify { file: Some(file), expect_last, .. }) => {
@@ -191,19 +172,15 @@ fn completions(shell: clap_complete::Shell) -> Vec<u8> {
     script
 }
 
-fn local_runtime() -> io::Result<tokio::runtime::LocalRuntime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build_local(<_>::default())
-}
-
 fn connect_and_run(
     command: Command,
-    connection: &cli::Connection,
+    connection: &connection::Connection,
     printer: &Printer,
 ) -> anyhow::Result<ExitCode> {
     let runtime = local_runtime()?;
     // Lazy connections belong to a runtime from the start.
     let _entered = runtime.enter();
-    let mesh = Mesh::open(connection)?;
+    let mesh = connection::open(connection)?;
     runtime.block_on(async {
         let outcome = tokio::select! {
             outcome = run_online(command, &mesh, printer) => outcome,
@@ -217,14 +194,14 @@ fn connect_and_run(
 async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow::Result<ExitCode> {
     match command {
         Command::Control(command) => return control::run(command, mesh, printer).await,
-        Command::Connect(args) => return carrier::run(*args, mesh, printer).await,
+        Command::Connect(args) => return connect::run(*args, mesh, printer).await,
         Command::Doctor(args) => return doctor::run(args, mesh, printer).await,
-        Command::Health(since) => return doctor::health::run(since, mesh, printer).await,
-        Command::Top(args) => doctor::top::run(args, mesh, printer).await?,
-        Command::Console(args) => gateway::console::run(args, mesh, printer).await?,
-        Command::Apply(args) => config::apply(args, mesh, printer).await?,
-        Command::Diff(args) => return config::diff(args, mesh, printer).await,
-        Command::Export(args) => config::export::run(args, mesh, printer).await?,
+        Command::Health(since) => return health::run(since, mesh, printer).await,
+        Command::Top(args) => top::run(args, mesh, printer).await?,
+        Command::Console(args) => meshctl_gateway::console::run(args, mesh, printer).await?,
+        Command::Apply(args) => apply::apply(args, mesh, printer).await?,
+        Command::Diff(args) => return apply::diff(args, mesh, printer).await,
+        Command::Export(args) => apply::export::run(args, mesh, printer).await?,
         Command::Status => return status::run(mesh, printer).await,
         Command::Upgrade(order) => upgrade::run(&order, mesh, printer).await?,
         Command::Hosts(command) => hosts::run(command, mesh, printer).await?,
@@ -236,16 +213,16 @@ async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow:
         Command::Phones(command) => phones::run(command, mesh, printer).await?,
         Command::Takeovers(command) => takeovers::run(command, mesh, printer).await?,
         Command::Capacity(options) => return capacity::run(options, mesh, printer).await,
-        Command::Drills(command) => calls::drill(command, mesh, printer).await?,
+        Command::Drills(command) => drills::drill(command, mesh, printer).await?,
         Command::Paths(command) => paths::run(command, mesh, printer).await?,
         Command::Trunks(command) => return trunks::run(command, mesh, printer).await,
         Command::Routes(command) => return routes::run(command, mesh, printer).await,
         Command::Prices(command) => prices::run(command, mesh, printer).await?,
         Command::Apps(command) => apps::run(command, mesh, printer).await?,
-        Command::Menus(command) => apps::menus::run(command, mesh, printer).await?,
-        Command::Domains(command) => apps::domains::run(command, mesh, printer).await?,
+        Command::Menus(command) => menus::run(command, mesh, printer).await?,
+        Command::Domains(command) => domains::run(command, mesh, printer).await?,
         Command::Objects(command) => objects::run(command, mesh, printer).await?,
-        Command::Tickets(command) => centres::live::run(command, mesh, printer).await?,
+        Command::Tickets(command) => tickets::run(command, mesh, printer).await?,
         Command::Tokens(command) => tokens::run(command, mesh, printer).await?,
         Command::Audit(command) => audit::run(command, mesh, printer).await?,
         Command::Erase(args) => return erase::run(args, mesh, printer).await,
@@ -275,4 +252,18 @@ async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow:
         | Command::Up(_) => {}
     }
     Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_does_not_repeat_a_long_value_whole() {
+        let error = anyhow::anyhow!("unknown field {:?}: remove it", "ö".repeat(20_000));
+        for output in [Output::Table, Output::Json] {
+            let message = format_error(&error, output);
+            assert!(message.len() < 800 && message.contains("remove it"), "{message}");
+        }
+    }
 }

@@ -2,18 +2,13 @@
 
 use anyhow::{Context, Result};
 use clap::Subcommand;
-use proto::control::pop_question::About;
-use proto::control::{PathsQuestion, PopAnswer};
-use serde::Deserialize;
+use meshctl_client::mesh::Mesh;
+use meshctl_client::paths::{Peer, ago, fetch_paths};
+use meshctl_client::survey;
+use meshctl_client::table::Printer;
+use proto::control::PopAnswer;
+use serde::Deserialize as _;
 use serde_json::Value;
-
-use crate::connect::Mesh;
-use crate::survey;
-use crate::table::Printer;
-use crate::values::duration_ms;
-
-/// How much path history POPs keep, in ms.
-const HISTORY_MS: u64 = 3_600_000;
 
 #[derive(Subcommand)]
 pub(crate) enum Path {
@@ -45,13 +40,6 @@ pub(crate) enum Path {
     },
 }
 
-pub(crate) fn ago(text: &str) -> Result<u64, String> {
-    match duration_ms(text)? {
-        ms @ 1_000..=HISTORY_MS => Ok(ms),
-        _ => Err("must be from 1s to 1h".to_owned()),
-    }
-}
-
 pub(crate) async fn run(command: Path, mesh: &Mesh, printer: &Printer) -> Result<()> {
     match command {
         Path::List { from } => list(from, mesh, printer).await,
@@ -70,11 +58,6 @@ pub(crate) async fn run(command: Path, mesh: &Mesh, printer: &Printer) -> Result
             printer.done(&document(&answer)?, words.trim_end())
         }
     }
-}
-
-async fn fetch_paths(mesh: &Mesh, pop: &str, peer: &str, seconds_ago: u32) -> Result<PopAnswer> {
-    let about = About::Paths(PathsQuestion { peer: peer.to_owned(), seconds_ago });
-    survey::query_pop(mesh, pop, about).await
 }
 
 fn document(answer: &PopAnswer) -> Result<Value> {
@@ -108,37 +91,6 @@ async fn list(from: Option<String>, mesh: &Mesh, printer: &Printer) -> Result<()
     }
     let head = ["FROM", "TO", "PATH", "COPY", "STATE", "RTT MS", "LOSS %", "R", "FOR", "WHY"];
     printer.list(&documents, &head, &rows)
-}
-
-/// The displayed fields of a POP's `/paths`.
-#[derive(Deserialize)]
-pub(crate) struct Peer {
-    pub(crate) peer: String,
-    pub(crate) primary: Option<String>,
-    copy: Option<String>,
-    why: Option<String>,
-    since_seconds: Option<f64>,
-    /// For the primary path only.
-    primary_why: Option<String>,
-    primary_since_seconds: Option<f64>,
-    paths: Vec<PathMetrics>,
-    pub(crate) calls: Option<u64>,
-}
-
-impl Peer {
-    /// Returns the measurements of the primary path.
-    pub(crate) fn used(&self) -> Option<&PathMetrics> {
-        self.paths.iter().find(|path| Some(&path.path) == self.primary.as_ref())
-    }
-}
-
-#[derive(Deserialize)]
-pub(crate) struct PathMetrics {
-    path: String,
-    state: String,
-    pub(crate) rtt_ms: Option<f64>,
-    pub(crate) loss: f64,
-    r_factor: f64,
 }
 
 fn row(pop: &str, peer: &Peer) -> Vec<String> {

@@ -7,19 +7,18 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 use clap::{Args, Subcommand};
 use futures_util::future::try_join_all;
+use meshctl_client::documents::PopDoc;
+use meshctl_client::mesh::{Channel, LIST_BYTES_MAX, Mesh};
+use meshctl_client::pop_state::PopState;
+use meshctl_client::refusal::Refusal;
+use meshctl_client::sites;
+use meshctl_client::table::{Printer, note, or_dash};
+use meshctl_client::values::{Read, counted, duration_ms};
+use meshctl_client::write::{Write, options};
 use proto::control::pops_client::PopsClient;
 use proto::control::{ListPopsRequest, ListPopsResponse, SteerPopRequest, SteerPopResponse};
 use serde_json::json;
 use tonic::{Request, Response, Status};
-
-use crate::cli::{Read, Write};
-use crate::connect::{Channel, LIST_BYTES_MAX, Mesh, options};
-use crate::docs::PopDoc;
-use crate::pop_state::PopState;
-use crate::refusal::Refusal;
-use crate::sites;
-use crate::table::{Printer, note, or_dash};
-use crate::values::{counted, duration_ms};
 
 /// The polling interval during a drain.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -104,7 +103,9 @@ pub(crate) async fn run(command: Pop, mesh: &Mesh, printer: &Printer) -> Result<
             printer.done(&json!({ "uncordoned": name, "revision": revision }), &sentence)
         }
         Pop::Delete { name, write } => {
-            crate::revoke::remove_pop(&name, &write, mesh, printer).await
+            let revision = meshctl_client::pops::remove(&name, &write, mesh).await?;
+            let sentence = format!("{name} is removed and revoked, as of revision {revision}");
+            printer.done(&json!({ "removed": name, "revision": revision }), &sentence)
         }
         Pop::Drain(drain) => self::drain(&drain, mesh, printer).await,
     }
@@ -351,7 +352,8 @@ async fn wait(
 
 /// Lists the calls that cannot move, one reason per line; empty if the POP does not answer.
 async fn obstacles(mesh: &Mesh, pop: &str) -> String {
-    let text = tokio::time::timeout(STALL_TIMEOUT, crate::calls::obstacles(mesh, pop)).await;
+    let text =
+        tokio::time::timeout(STALL_TIMEOUT, meshctl_views::calls::obstacles(mesh, pop)).await;
     let lines = text.ok().and_then(Result::ok).unwrap_or_default();
     lines.iter().flat_map(|line| ["\n  ", line.as_str()]).collect()
 }

@@ -2,6 +2,13 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use meshctl_client::documents::{self, CandidateDoc};
+use meshctl_client::mesh::{Channel, LIST_BYTES_MAX, Mesh};
+use meshctl_client::table::{Layout, Printer, or_dash};
+use meshctl_client::values::{
+    Expected, Filter, Pages, PortEventWord, PortStateWord, Read, moment, moment_ms,
+};
+use meshctl_client::write::{Write, options};
 use proto::control::porting_client::PortingClient;
 use proto::control::{
     CreatePortOrderRequest, GetPortOrderRequest, ListPortOrdersRequest, PortDirection, PortOrder,
@@ -9,14 +16,7 @@ use proto::control::{
 };
 use serde_json::json;
 
-use crate::cli::Write;
-use crate::connect::{Channel, LIST_BYTES_MAX, Mesh, options};
-use crate::docs::{self, CandidateDoc};
 use crate::numbers::typed;
-use crate::table::{Layout, Printer, or_dash};
-use crate::values::{
-    Expected, Filter, Pages, PortEventWord, PortStateWord, Read, moment, moment_ms,
-};
 
 #[derive(Subcommand)]
 pub(crate) enum Porting {
@@ -121,7 +121,7 @@ pub(crate) async fn run(command: Porting, mesh: &Mesh, printer: &Printer) -> Res
                 e164: args.numbers.iter().map(|text| typed::in_country(text, country)).collect(),
                 other_carrier: args.from,
                 shelf: Some(args.shelf.shelf()),
-                candidates: docs::candidates(&args.to)?,
+                candidates: documents::candidates(&args.to)?,
             };
             mesh.call(request, async |channel, r| client(channel).create(r).await).await?.order
         }

@@ -2,20 +2,21 @@
 
 use std::process::ExitCode;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::{Args, Subcommand};
+use meshctl_client::mesh::Mesh;
+use meshctl_client::refusal::Refusal;
+use meshctl_client::roles;
+use meshctl_client::roles::{describe, fetch, parse};
+use meshctl_client::table::{Printer, or_dash};
+use meshctl_client::values::Read;
+use meshctl_client::write::{Write, options};
 use proto::control::access_client::AccessClient;
 use proto::control::{
-    BindRequest, Binding, DeleteRoleRequest, ExplainRequest, Grant, ListAccessRequest,
-    ListAccessResponse, PutRoleRequest, Role, WriteResponse,
+    BindRequest, Binding, DeleteRoleRequest, ExplainRequest, Role, WriteResponse,
 };
 use serde::Serialize;
 use serde_json::json;
-
-use crate::cli::{Read, Write};
-use crate::connect::{Mesh, options};
-use crate::refusal::Refusal;
-use crate::table::{Printer, or_dash};
 
 #[derive(Subcommand)]
 pub(crate) enum Roles {
@@ -83,9 +84,7 @@ pub(crate) async fn run(command: Roles, mesh: &Mesh, printer: &Printer) -> Resul
         Roles::Put { id, grant, description, write } => {
             let grants = grant.iter().map(|text| parse(text)).collect::<Result<_>>()?;
             let role = Role { role_id: id.clone(), grants, description, ..Role::default() };
-            let request = PutRoleRequest { options: options(&write), role: Some(role) };
-            let ask = async |channel, request| AccessClient::new(channel).put_role(request).await;
-            done(&format!("role {id} stored"), &mesh.call(request, ask).await?, printer)?;
+            done(&format!("role {id} stored"), &roles::put(role, &write, mesh).await?, printer)?;
         }
         Roles::Delete { id, write } => {
             let request = DeleteRoleRequest { options: options(&write), role_id: id.clone() };
@@ -94,14 +93,15 @@ pub(crate) async fn run(command: Roles, mesh: &Mesh, printer: &Printer) -> Resul
             done(&format!("role {id} deleted"), &mesh.call(request, ask).await?, printer)?;
         }
         Roles::Bind(bind) => {
-            let ask = async |channel, request| AccessClient::new(channel).bind(request).await;
-            let sentence = format!("{} has role {}", bind.principal, bind.role);
-            done(&sentence, &mesh.call(binding(bind), ask).await?, printer)?;
+            let answer = roles::bind(bind.binding(), options(&bind.write), mesh).await?;
+            done(&format!("{} has role {}", bind.principal, bind.role), &answer, printer)?;
         }
         Roles::Unbind(bind) => {
             let ask = async |channel, request| AccessClient::new(channel).unbind(request).await;
             let sentence = format!("{} has role {} no more", bind.principal, bind.role);
-            done(&sentence, &mesh.call(binding(bind), ask).await?, printer)?;
+            let request =
+                BindRequest { options: options(&bind.write), binding: Some(bind.binding()) };
+            done(&sentence, &mesh.call(request, ask).await?, printer)?;
         }
         Roles::Explain { principal, verb, resource } => {
             let request = ExplainRequest { principal, verb, resource };
@@ -116,25 +116,21 @@ pub(crate) async fn run(command: Roles, mesh: &Mesh, printer: &Printer) -> Resul
     Ok(ExitCode::SUCCESS)
 }
 
-fn binding(bind: Bind) -> BindRequest {
-    let Bind { principal, role, tenant, write } = bind;
-    let binding = Binding { principal, role_id: role, tenant, ..Binding::default() };
-    BindRequest { options: options(&write), binding: Some(binding) }
+impl Bind {
+    fn binding(&self) -> Binding {
+        Binding {
+            principal: self.principal.clone(),
+            role_id: self.role.clone(),
+            tenant: self.tenant.clone(),
+            ..Binding::default()
+        }
+    }
 }
 
 fn done(what: &str, answer: &WriteResponse, printer: &Printer) -> Result<()> {
     let revision = answer.header.as_ref().map_or(0, |header| header.revision);
     let sentence = format!("{what} at revision {revision}");
     printer.done(&json!({ "done": what, "revision": revision }), &sentence)
-}
-
-/// `read,allocate:numbers/de/*,pools/*`
-pub(crate) fn parse(text: &str) -> Result<Grant> {
-    let (verbs, resources) = text.split_once(':').with_context(|| {
-        format!("--grant {text:?} has no \":\" between verbs and resources: \"read:trunks/*\"")
-    })?;
-    let words = |list: &str| list.split(',').map(|word| word.trim().to_owned()).collect();
-    Ok(Grant { verbs: words(verbs), resources: words(resources) })
 }
 
 #[derive(Serialize)]
@@ -164,14 +160,8 @@ impl From<Role> for RoleDoc {
     }
 }
 
-async fn fetch(read: Read, mesh: &Mesh) -> Result<ListAccessResponse> {
-    let request = ListAccessRequest { read: read.options(), consistency: 0 };
-    mesh.call(request, async |channel, request| AccessClient::new(channel).list(request).await)
-        .await
-}
-
 async fn get(id: &str, read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let found = fetch(read, mesh).await?.roles.into_iter().find(|role| role.role_id == id);
+    let found = roles::find(id, read, mesh).await?;
     let role = RoleDoc::from(found.ok_or_else(|| Refusal::not_found("role", id))?);
     let row = vec![role.id.clone(), role.grants.join("  "), or_dash(&role.description)];
     printer.list(&role, &["ROLE", "GRANTS", "DESCRIPTION"], &[row])
@@ -204,21 +194,4 @@ async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
     }
     let document = json!({ "roles": roles, "bindings": bindings, "verbs": answer.verbs });
     printer.list(&document, &["WHAT", "NAME", "GRANTS / ROLE / MEANING", "FOR"], &rows)
-}
-
-pub(crate) fn describe(grant: &Grant) -> String {
-    format!("{}:{}", grant.verbs.join(","), grant.resources.join(","))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn grants_are_written_as_they_are_read() {
-        let grant = parse("read,allocate:numbers/de/*,pools/*").unwrap();
-        assert_eq!(grant.verbs, ["read", "allocate"]);
-        assert_eq!(describe(&grant), "read,allocate:numbers/de/*,pools/*");
-        assert!(parse("read").unwrap_err().to_string().contains("no \":\""));
-    }
 }

@@ -6,10 +6,9 @@ use std::fmt::Display;
 use anyhow::{Result, ensure};
 use csv::StringRecord;
 use mesh_numbers::ascii;
+use meshctl_client::excerpt::shorten;
+use meshctl_client::refusal::Refusal;
 use tonic::Code;
-
-use crate::excerpt::shorten;
-use crate::refusal::Refusal;
 
 /// Possible cell separators, the most common last.
 pub(crate) const SEPARATORS: &[u8] = b"|\t;,";

@@ -1,18 +1,18 @@
-//! `meshctl sites`, and `site:NAME` wherever a command takes POPs.
+//! `meshctl sites`
 
 use std::collections::BTreeMap;
 
 use anyhow::Result;
 use clap::Subcommand;
-use proto::control::{Pop, Trunk};
+use meshctl_client::documents::PopDoc;
+use meshctl_client::mesh::Mesh;
+use meshctl_client::refusal::Refusal;
+use meshctl_client::survey;
+use meshctl_client::table::Printer;
 use proto::site::PREFIX;
 use serde::Serialize;
 
-use crate::connect::Mesh;
-use crate::docs::PopDoc;
-use crate::refusal::Refusal;
-use crate::table::Printer;
-use crate::{pops, survey};
+use crate::pops;
 
 #[derive(Subcommand)]
 pub(crate) enum Sites {
@@ -80,46 +80,4 @@ pub(crate) async fn run(command: Sites, mesh: &Mesh, printer: &Printer) -> Resul
         members if members.is_empty() => Err(Refusal::not_found("site", name).into()),
         members => pops::print(&members, printer),
     }
-}
-
-pub(crate) async fn fetch_pops(mesh: &Mesh) -> Result<Vec<Pop>> {
-    Ok(survey::members(mesh).await?.pops.into_iter().filter_map(|entry| entry.pop).collect())
-}
-
-/// Returns the names with each `site:NAME` replaced by its members. Without one, it needs no right to list POPs.
-pub(crate) async fn expand(names: &[String], mesh: &Mesh) -> Result<Vec<String>> {
-    match proto::site::is_named(names) {
-        true => Ok(proto::site::expand(names, &fetch_pops(mesh).await?)?),
-        false => Ok(names.to_vec()),
-    }
-}
-
-/// Does the same in the values of settings such as `pops-=site:fra`.
-pub(crate) async fn expand_settings(
-    settings: Vec<String>,
-    trunk: &Trunk,
-    mesh: &Mesh,
-) -> Result<Vec<String>> {
-    let mut expanded = Vec::new();
-    for setting in settings {
-        let (left, value) = setting.split_once('=').unwrap_or_default();
-        let present = match left.trim_end_matches(['+', '-']) {
-            "pops" if value.contains(PREFIX) => &trunk.pop_ids,
-            "accepts" if value.contains(PREFIX) => &trunk.accepted_pop_ids,
-            _ => {
-                expanded.push(setting);
-                continue;
-            }
-        };
-        let names = Vec::from_iter(value.split(',').map(|name| name.trim().to_owned()));
-        let mut ids = expand(&names, mesh).await?;
-        if left.ends_with(['+', '-']) {
-            // These take one entry each.
-            ids.retain(|id| present.contains(id) == left.ends_with('-'));
-            expanded.extend(ids.iter().map(|id| format!("{left}={id}")));
-        } else {
-            expanded.push(format!("{left}={}", ids.join(",")));
-        }
-    }
-    Ok(expanded)
 }

@@ -2,15 +2,15 @@
 
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
+use meshctl_client::mesh::Mesh;
+use meshctl_client::survey::{self, pops};
+use meshctl_client::table::Printer;
+use meshctl_views::takeovers::{PendingTakeovers, Takeovers};
 use proto::control::pop_question::About;
 use proto::control::pops_client::PopsClient;
 use proto::control::{AbortTakeoverRequest, TakeoversQuestion};
 use serde::Deserialize;
 use serde_json::json;
-
-use crate::connect::Mesh;
-use crate::survey::{self, pops};
-use crate::table::Printer;
 
 #[derive(Subcommand)]
 pub(crate) enum Takeover {
@@ -39,20 +39,6 @@ pub(crate) struct Abort {
     /// All trunks at all POPs
     #[arg(long, conflicts_with_all = ["trunk", "pop"])]
     all: bool,
-}
-
-/// The pending takeovers of one trunk.
-#[derive(Deserialize)]
-pub(crate) struct PendingTakeovers {
-    pub(crate) trunk: String,
-    pub(crate) legs: u64,
-    /// The time until the last re-INVITE is sent; `None` if all have been sent.
-    pub(crate) seconds: Option<f64>,
-}
-
-#[derive(Deserialize)]
-pub(crate) struct Takeovers {
-    pub(crate) takeovers: Vec<PendingTakeovers>,
 }
 
 #[derive(Deserialize)]

@@ -2,19 +2,17 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use meshctl_client::mesh::Mesh;
+use meshctl_client::refusal::Refusal;
+use meshctl_client::table::{Layout, Printer, or_dash};
+use meshctl_client::tenants::get;
+use meshctl_client::values::{EndUser, Expected, Pages, Read, tag, tag_map, tags};
+use meshctl_client::write::{Write, options};
 use proto::control::tenants_client::TenantsClient;
 use proto::control::{
-    DeleteTenantRequest, EndUserType, GetTenantRequest, ListTenantsRequest, PutTenantRequest, Tag,
-    Tenant, TenantGrants,
+    DeleteTenantRequest, EndUserType, ListTenantsRequest, Tag, Tenant, TenantGrants,
 };
 use serde_json::json;
-
-use crate::cli::Write;
-use crate::connect::{Mesh, options};
-use crate::numbers::tag_map;
-use crate::refusal::Refusal;
-use crate::table::{Layout, Printer, or_dash};
-use crate::values::{EndUser, Expected, Pages, Read, tag, tags};
 
 #[derive(Subcommand)]
 pub(crate) enum Tenants {
@@ -49,7 +47,7 @@ pub(crate) enum Tenants {
     },
 }
 
-#[derive(Args)]
+#[derive(Args, Default)]
 pub(crate) struct Put {
     /// Tenant name
     pub(crate) tenant: String,
@@ -106,15 +104,7 @@ pub(crate) async fn run(command: Tenants, mesh: &Mesh, printer: &Printer) -> Res
             }
             new
         }
-        Tenants::Set(mut set) => {
-            let stored = get(set.tenant.clone(), Read::default(), mesh).await?.unwrap_or_default();
-            // Fail rather than undo a concurrent change. A retry under the same request id must be
-            // the same request, though, and the first attempt has changed the etag.
-            if set.write.request_id.is_none() {
-                set.expected.if_etag.get_or_insert_with(|| stored.etag.clone());
-            }
-            store(set, stored, mesh).await?
-        }
+        Tenants::Set(change) => set(change, mesh).await?,
         Tenants::Get { tenant, read } => get(tenant, read, mesh).await?,
         Tenants::List { pages, read } => return list(pages, read, mesh, printer).await,
         Tenants::Delete { tenant, expected, write } => {
@@ -129,6 +119,16 @@ pub(crate) async fn run(command: Tenants, mesh: &Mesh, printer: &Printer) -> Res
     };
     let tenant = tenant.unwrap_or_default();
     printer.list(&document(&tenant), &HEAD, &[row(&tenant)])
+}
+
+pub(crate) async fn set(mut set: Put, mesh: &Mesh) -> Result<Option<Tenant>> {
+    let stored = get(set.tenant.clone(), Read::default(), mesh).await?.unwrap_or_default();
+    // Fail rather than undo a concurrent change. A retry under the same request id must be
+    // the same request, though, and the first attempt has changed the etag.
+    if set.write.request_id.is_none() {
+        set.expected.if_etag.get_or_insert_with(|| stored.etag.clone());
+    }
+    store(set, stored, mesh).await
 }
 
 enum Lookup {
@@ -205,16 +205,7 @@ async fn store(put: Put, base: Tenant, mesh: &Mesh) -> Result<Option<Tenant>> {
         tags: replace_tags(base.tags, put.tag),
         ..<_>::default()
     };
-    let options = options(&put.write);
-    let request = PutTenantRequest { options, tenant: Some(tenant), expect: put.expected.expect() };
-    let ask = async |channel, request| TenantsClient::new(channel).put(request).await;
-    Ok(mesh.call(request, ask).await?.tenant)
-}
-
-pub(crate) async fn get(tenant: String, read: Read, mesh: &Mesh) -> Result<Option<Tenant>> {
-    let request = GetTenantRequest { read: read.options(), tenant, consistency: 0 };
-    let ask = async |channel, request| TenantsClient::new(channel).get(request).await;
-    Ok(mesh.call(request, ask).await?.tenant)
+    meshctl_client::tenants::put(tenant, put.expected.expect(), &put.write, mesh).await
 }
 
 /// Returns the stored grants with the flags applied, or `None` if no flag changes them.

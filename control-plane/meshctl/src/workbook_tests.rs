@@ -5,10 +5,9 @@ use std::io::{Cursor, Write as _};
 use clap::Parser;
 use mesh_host::input::Limit;
 use mesh_workbook::{SheetOptions, read};
+use meshctl_client::text::RATE_DECK;
 use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
-
-use crate::text::RATE_DECK;
 
 /// The number formats of styles 1 and up. The style after them is struck through.
 const FORMATS: [&str; 7] = [

@@ -19,7 +19,7 @@ use super::bearer::token_of;
 use super::read::Freshness;
 use super::{Answer, Api, Failure, answer, authorise, gate};
 use crate::access;
-use crate::driver::wall_ms;
+use crate::clock::wall_ms;
 
 const PROGRAM_TTL_MS: u64 = 90 * 86_400_000;
 

@@ -22,7 +22,7 @@ use super::read::Freshness;
 use super::{Api, Failure, holder};
 use crate::accept::Caller;
 use crate::access::Row;
-use crate::driver::wall_ms;
+use crate::clock::wall_ms;
 
 type Response = http::Response<Body>;
 

@@ -12,7 +12,7 @@ use tonic::Request;
 
 use super::read::{Freshness, Reads, given, page, paged};
 use super::{Answer, Api, Failure, answer, authorise};
-use crate::driver::wall_ms;
+use crate::clock::wall_ms;
 
 #[tonic::async_trait]
 impl Caps for Api {

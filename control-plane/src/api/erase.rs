@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use tonic::Request;
 
 use super::{Api, Failure, authorise};
-use crate::driver::wall_ms;
+use crate::clock::wall_ms;
 use crate::hex::hex;
 
 #[derive(Deserialize)]

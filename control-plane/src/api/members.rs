@@ -135,7 +135,7 @@ impl Api {
                 let kind = Some(Update(ClusterMember { address: address.clone(), ..own }));
                 let change = ChangeMembers { changes: vec![MemberChange { kind }] };
                 let options =
-                    WriteOptions { request_id: crate::run::random_id(), ..<_>::default() };
+                    WriteOptions { request_id: crate::random::random_id(), ..<_>::default() };
                 let kind = command::Kind::ChangeMembers(change);
                 match self.0.cluster.write_as(format!("control/{id}"), Some(options), kind).await {
                     Ok(_) => return tracing::info!(address, "stored this node's new address"),

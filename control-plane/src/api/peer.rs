@@ -22,7 +22,8 @@ use tonic::{Code, Extensions, Request, Status, Streaming};
 use super::cluster::NOT_LEADER;
 use super::transfer::{HAVES, Haves};
 use super::{Answer, Api, Failure, answer, caller};
-use crate::driver::{ProposalOutcome, wall_ms};
+use crate::clock::wall_ms;
+use crate::driver::ProposalOutcome;
 use crate::telemetry::{self, PeerDrop};
 
 /// Answers that may wait for a member.

@@ -22,7 +22,7 @@ use tonic::{Code, Request, Status, Streaming};
 
 use super::read::Reads;
 use super::{Answer, Api, Failure, answer, authorise, caller, gate};
-use crate::driver::wall_ms;
+use crate::clock::wall_ms;
 use crate::liveness::HeartStreamId;
 use crate::pop_queries::QueryError;
 use crate::telemetry;

@@ -2,7 +2,7 @@
 //! voters' clocks. One clock that is wrong by hours must not shift all quarantines and expiries.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use proto::id::NodeId;
 
@@ -34,12 +34,6 @@ impl Clocks {
         let Some(middle) = clocks.get(clocks.len() / 2) else { return own_ms };
         own_ms.clamp(middle.saturating_sub(AWAY_MAX_MS), middle.saturating_add(AWAY_MAX_MS))
     }
-}
-
-/// A wall time before 1970 counts as 1970.
-pub fn wall_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -21,7 +21,6 @@ use std::time::{Duration, Instant};
 use answers::{Answer, Answers, Delivery};
 use bytes::Bytes;
 use clock::Clocks;
-pub use clock::wall_ms;
 use control_core::replica::{
     HaltReason, Persist, Position, ProposeError, ReadError, Replica, ReplicaCommand, Role,
     TransferError,
@@ -37,6 +36,7 @@ use stall::WriteTimer;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 
+use crate::clock::wall_ms;
 use crate::hub::Hub;
 use crate::pace::Pace;
 use crate::peer::{Outboxes, PeerMessage};

@@ -23,7 +23,7 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::driver::wall_ms;
+use crate::clock::wall_ms;
 use crate::problem::Problem;
 
 const CA_VALIDITY: Duration = Duration::from_secs(10 * 365 * 86_400);

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{Authority, BACKDATE, VerifiedCsr};
-use crate::driver::wall_ms;
+use crate::clock::wall_ms;
 
 /// An order and its answer are far smaller.
 const MESSAGE_BYTES_MAX: u64 = 128 * 1024;

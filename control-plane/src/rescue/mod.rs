@@ -255,7 +255,7 @@ pub fn restore(
 /// Writes a new data directory, and gives it to `user`.
 fn build(dir: &Path, owner: &Owner, user: Option<FileOwner>, restored: &Restored) -> Result<()> {
     ensure!(!dir.exists(), "{} already exists: remove it", dir.display());
-    offline::write_new(&made(dir)?, owner, &crate::run::random_id(), restored)?;
+    offline::write_new(&made(dir)?, owner, &crate::random::random_id(), restored)?;
     let Some(user) = user else { return Ok(()) };
     user.take_tree(dir).with_context(|| format!("cannot change the owner of {}", dir.display()))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use app_core::job::{Fault, JobId, Reason, Report, Request};
-use pop_shell::facts::failures::{self, Activity, Attempt};
+use pop_shell::failures::{self, Activity, Attempt};
 use proto::id::CallId;
 use serde_json::Value;
 

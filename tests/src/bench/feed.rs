@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use chaos::lab::{BMP_PORT, Node, Routers};
+use chaos::wait::eventually;
 use tokio::task::spawn_blocking;
 
 use super::{Figure, Table, Target, latency, percentile};
-use crate::peers::eventually;
 use crate::scene::Scene;
 
 /// As many as the internet has, one in each message, which is the worst case.

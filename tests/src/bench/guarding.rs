@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use chaos::lab::process::Process;
 use chaos::lab::{Node, SIP_PORT};
+use chaos::process::Process;
+use chaos::wait::eventually;
 
 use super::{Figure, Table, Target, percentile};
-use crate::peers::eventually;
 use crate::peers::sipp::Sipp;
 use crate::scene::{FRA, IAD, SOON, Scene};
 

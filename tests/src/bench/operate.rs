@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use chaos::lab::{Mesh, Node, SIP_PORT, Topology, admin, bin_dir};
+use chaos::wait::eventually;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use nix::time::ClockId;
 use pop_core::history::{Direction, End, History, LegHistory, TraceOrder};
@@ -14,7 +15,6 @@ use proto::id::{CallId, TrunkId};
 
 use super::Target::{AtLeast, AtMost, Informational};
 use super::{Table, percentile};
-use crate::peers::eventually;
 use crate::peers::sipp::Sipp;
 use crate::scene::{FRA, Scene};
 

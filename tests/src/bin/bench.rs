@@ -32,7 +32,7 @@ async fn main() -> ExitCode {
         measured = run(&name, &arguments) => measured,
         () = told_to_stop() => {
             // What is measured runs in processes of its own.
-            chaos::lab::process::kill_all();
+            chaos::process::kill_all();
             eprintln!("{name}: stopped");
             return ExitCode::from(130);
         }

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Result;
-use chaos::lab::process::{Process, start_in};
-use chaos::peers::eventually;
+use chaos::process::{Process, start_in};
+use chaos::wait::eventually;
 
 use super::{Api, tool};
 

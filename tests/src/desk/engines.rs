@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use chaos::endpoint::tones::{FRAME, tone_amplitude};
-use chaos::lab::process::{Process, start_in};
-use chaos::peers::eventually;
+use chaos::process::{Process, start_in};
+use chaos::wait::eventually;
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};

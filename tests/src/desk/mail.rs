@@ -7,8 +7,8 @@ use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
 use chaos::lab::desk::Desk;
-use chaos::lab::process::{Process, start_in};
-use chaos::peers::eventually;
+use chaos::process::{Process, start_in};
+use chaos::wait::eventually;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;

@@ -4,8 +4,8 @@ use std::process::Stdio;
 
 use anyhow::{Context, Result};
 use chaos::lab::desk::Desk;
-use chaos::lab::process::{Process, start_in};
-use chaos::peers::eventually;
+use chaos::process::{Process, start_in};
+use chaos::wait::eventually;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::process::{Child, ChildStderr, ChildStdin, Command};

@@ -11,7 +11,7 @@ use chaos::endpoint::tones::TonePhone;
 use chaos::lab::browsers::Tenant;
 use chaos::lab::desk::Desk;
 use chaos::lab::{Topology, admin};
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

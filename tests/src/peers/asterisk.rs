@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use chaos::lab::pki::Files;
-use chaos::lab::process::{Process, start_in};
+use chaos::pki::Files;
+use chaos::process::{Process, start_in};
+use chaos::wait::eventually;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
 use super::config::Values;
-use super::eventually;
 
 const MANAGER_PORT: u16 = 5038;
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -9,12 +9,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use chaos::lab::BMP_PORT;
-use chaos::lab::process::{Process, start_in};
+use chaos::process::{Process, start_in};
+use chaos::wait::eventually;
 use chaos::wan::{Net, Profile, Site};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
-
-use super::eventually;
 
 /// Between two routers.
 const WAY: Duration = Duration::from_millis(2);

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::Result;
-use chaos::lab::pki::Files;
+use chaos::pki::Files;
 
 /// What is filled in.
 #[derive(Debug, Default)]

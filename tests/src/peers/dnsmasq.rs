@@ -4,9 +4,9 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::Result;
-use chaos::lab::process::Process;
+use chaos::process::Process;
+use chaos::wait::eventually;
 
-use super::eventually;
 use crate::host::Host;
 
 /// Returns the command line that serves these records, each as `NAME,ADDRESS` or `NAME,IPV4,IPV6`.

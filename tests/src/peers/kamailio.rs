@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use chaos::lab::SIP_PORT;
-use chaos::lab::process::{Process, start_in};
+use chaos::process::{Process, start_in};
+use chaos::wait::eventually;
 
 use super::config::Values;
-use super::eventually;
 
 const PROGRAM: &str = "/usr/sbin/kamailio";
 

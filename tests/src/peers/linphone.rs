@@ -6,8 +6,8 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use chaos::lab::process::{Process, start_in};
 use chaos::peers::{check_installed, tone, write_wav};
+use chaos::process::{Process, start_in};
 
 use super::config::Values;
 

@@ -12,4 +12,4 @@ pub mod rtpengine;
 pub mod tone;
 
 pub use chaos::lab::routers as bgp;
-pub use chaos::peers::{baresip, eventually, sipp};
+pub use chaos::peers::{baresip, sipp};

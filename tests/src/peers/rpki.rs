@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use chaos::lab::process::{Process, start_in};
+use chaos::process::{Process, start_in};
 use serde_json::json;
 
 /// Beside the routers, at the address of the POP's own.

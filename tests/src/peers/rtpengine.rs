@@ -6,9 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use chaos::lab::process::{Process, start_in};
-
-use super::eventually;
+use chaos::process::{Process, start_in};
+use chaos::wait::eventually;
 
 const PROGRAM: &str = "/usr/bin/rtpengine";
 /// The port of its NG protocol.

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
+use chaos::wait::eventually;
 
 use super::baresip::Baresip;
-use super::eventually;
 
 /// 20 ms at 8 kHz and 16 bits.
 const FRAME_BYTES: usize = 320;

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use chaos::lab::process::Signal;
+use chaos::process::Signal;
 use chaos::rng::Rng;
 
 use super::network::{NODES, Network};

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use chaos::lab::pki::{Authority, Files};
-use chaos::lab::process::{Process, ProcessSpec, Signal, check_executable};
 use chaos::lab::{ADMIN_PORT, API_PORT, config};
+use chaos::pki::{Authority, Files};
+use chaos::process::{Process, ProcessSpec, Signal, check_executable};
 use proto::control::StatusRequest;
 use proto::control::admin_client::AdminClient;
 use proto::identity::{Identity, Kind};

@@ -6,12 +6,12 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use chaos::endpoint::{Agent, Config, Dial, End, Reinvite, Reply};
 use chaos::lab::{Mesh, Node, SIP_PORT, Topology, bin_dir};
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use proto::control::pop_question::About;
 use proto::control::pops_client::PopsClient;
 use proto::control::{AskPopRequest, CallsQuestion, PopQuestion};
 use serde_json::Value;
-use tests::peers::eventually;
 use tests::peers::sipp::{Scenario, Sipp};
 use tests::scene::{FRA, IAD, SIN, Scene};
 

@@ -6,10 +6,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use chaos::lab::process::{Process, start_in};
 use chaos::lab::{Mesh, Node};
+use chaos::process::{Process, start_in};
+use chaos::wait::eventually;
 use tests::peers::bgp::{API_PORT, Edge, RouteState, address, route_state};
-use tests::peers::eventually;
 
 use crate::machine::{TIMEOUT, logged, prepare, run_apart, sh};
 use crate::run;

@@ -5,7 +5,7 @@ use chaos::endpoint::prompts::{CODEC, Prompts};
 use chaos::endpoint::{Agent, Config, Reply};
 use chaos::lab::web::{Request, WebServer};
 use chaos::lab::{Mesh, Node, SIP_PORT, Topology, admin, bin_dir};
-use tests::peers::eventually;
+use chaos::wait::eventually;
 use tests::scene::{FRA, IAD, sum};
 use tokio::process::Command;
 

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use chaos::lab::{BMP_PORT, Routers};
+use chaos::wait::eventually;
 use serde_json::Value;
 use tests::peers::bgp::{Edge, Kind, address, router};
-use tests::peers::{eventually, rpki};
+use tests::peers::rpki;
 use tests::upstreams::{Counts, Upstreams, at_rest, grown, has_sent_all_routes, neighbors};
 
 use crate::run;

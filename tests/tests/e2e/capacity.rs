@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use chaos::endpoint::{Agent, Config, Reply};
 use chaos::lab::{Node, SIP_PORT};
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use serde_json::Value;
 use tests::scene::{SOON, Scene};

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use chaos::endpoint::{Agent, Config, Dial};
-use chaos::lab::process::start_in;
 use chaos::lab::{Node, SIP_PORT, admin};
+use chaos::process::start_in;
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use serde_json::{Map, Value, json};
-use tests::peers::eventually;
 use tests::scene::{FRA, IAD, Scene};
 
 use crate::machine::TIMEOUT;

@@ -7,11 +7,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use chaos::demo::Sandbox;
 use chaos::endpoint::End;
-use chaos::lab::process::{Process, start_in};
 use chaos::lab::{Node, Topology, bin_dir};
 use chaos::peers::browser::{Browser, BrowserOptions, Engine, Page};
-use chaos::peers::{eventually, write_wav};
+use chaos::peers::write_wav;
+use chaos::process::{Process, start_in};
 use chaos::speech::{self, Voice};
+use chaos::wait::eventually;
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -4,14 +4,15 @@ use std::fs;
 
 use anyhow::{Context, Result};
 use chaos::lab::provision::Client;
-use chaos::lab::{Mesh, Node, admin, pki};
+use chaos::lab::{Mesh, Node, admin};
+use chaos::pki;
+use chaos::wait::eventually;
 use proto::control::pop_question::About;
 use proto::control::pops_client::PopsClient;
 use proto::control::{
     AskPopRequest, AskPopResponse, LegsQuestion, ListPopsRequest, Pop, PopQuestion, Trunk,
 };
 use serde_json::Value;
-use tests::peers::eventually;
 use tests::scene::sum;
 
 use crate::machine::{TIMEOUT, prepare, sh};

@@ -6,12 +6,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use chaos::endpoint::{self, Agent, Bye, Config, Dial, End};
 use chaos::lab::{Node, SIP_PORT};
+use chaos::wait::eventually;
 use chaos::wan::Profile;
 use pop_media::codec::Codec;
 use proto::control::allocate_number_request::Which;
 use proto::control::{NumberState, ReadConsistency, Trunk};
 use tests::peers::baresip::Phone;
-use tests::peers::eventually;
 use tests::peers::sipp::{Outcome, Sipp};
 use tests::scene::{FRA, IAD, SOON, Scene};
 

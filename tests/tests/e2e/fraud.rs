@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::Result;
 use chaos::lab::web::WebServer;
 use chaos::lab::{Mesh, Node, SIP_PORT, Topology, bin_dir};
+use chaos::wait::eventually;
 use serde_json::{Value, json};
-use tests::peers::eventually;
 use tests::peers::sipp::{Running, Sipp};
 use tests::scene::{FRA, IAD, Scene};
 

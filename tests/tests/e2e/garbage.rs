@@ -4,9 +4,9 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use chaos::lab::pki::{Authority, Files};
 use chaos::lab::provision::Client;
 use chaos::lab::{Node, SIP_PORT};
+use chaos::pki::{Authority, Files};
 use chaos::rng::Rng;
 use proto::identity::{Identity, Kind};
 use tests::peers::sipp::Sipp;

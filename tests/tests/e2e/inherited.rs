@@ -7,8 +7,8 @@ use anyhow::{Context, Result};
 use chaos::endpoint::{Bye, End};
 use chaos::lab::{Node, SIP_PORT, Topology};
 use chaos::speech::Voice;
+use chaos::wait::eventually;
 use tests::peers::baresip::Phone;
-use tests::peers::eventually;
 use tests::peers::sipp::Sipp;
 use tests::scene::{IAD, SOON, Scene};
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
-use chaos::lab::process::Process;
+use chaos::process::Process;
 use tests::host::Host;
 use tests::unit::Unit;
 

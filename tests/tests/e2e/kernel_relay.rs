@@ -4,11 +4,11 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use chaos::lab::process::Signal;
 use chaos::lab::{Mesh, Node, SIP_PORT, Topology, bin_dir};
+use chaos::process::Signal;
+use chaos::wait::eventually;
 use tests::bench::sip::{Call, Carriers};
 use tests::host::{Host, shell};
-use tests::peers::eventually;
 use tests::scene::{FRA, IAD, SOON, Scene};
 
 use crate::machine::run_apart;

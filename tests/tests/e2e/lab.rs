@@ -5,10 +5,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use chaos::lab::process::{Process, ProcessSpec};
 use chaos::lab::{admin, bin_dir};
+use chaos::process::{Process, ProcessSpec};
+use chaos::wait::eventually;
 use serde_json::Value;
-use tests::peers::eventually;
 
 use crate::run;
 

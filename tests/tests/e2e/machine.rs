@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use chaos::lab::{Mesh, Topology, bin_dir};
+use chaos::wait::eventually;
 pub(crate) use tests::host::shell as sh;
-use tests::peers::eventually;
 
 /// Generous: the machine may be busy.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use anyhow::{Context, Result, bail};
-use chaos::lab::process::Process;
+use chaos::process::Process;
 use tests::host::Host;
 use tests::unit::Unit;
 

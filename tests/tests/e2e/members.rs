@@ -6,12 +6,12 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
-use chaos::lab::process::{Process, Signal, start_in};
 use chaos::lab::{Mesh, Node, admin};
+use chaos::process::{Process, Signal, start_in};
+use chaos::wait::eventually;
 use proto::identity::{Identity, Kind};
 use rcgen::{CertificateParams, Issuer, KeyPair, SanType, date_time_ymd};
 use serde_json::{Value, json};
-use tests::peers::eventually;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::machine::{TIMEOUT, logged, prepare, set, sh};

@@ -8,7 +8,7 @@ use chaos::endpoint::prompts::{CODEC, Prompts};
 use chaos::endpoint::{Agent, Config, Dial};
 use chaos::lab::web::WebServer;
 use chaos::lab::{Apps, Mesh, SIP_PORT, Topology, bin_dir};
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 

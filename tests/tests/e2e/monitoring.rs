@@ -5,11 +5,11 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use chaos::lab::process::start_in;
 use chaos::lab::{Node, admin};
 use chaos::peers::check_installed;
+use chaos::process::start_in;
+use chaos::wait::eventually;
 use serde_json::Value;
-use tests::peers::eventually;
 use tests::scene::sum;
 
 use crate::machine::{TIMEOUT, logged, prepare, run_apart, set, sh};

@@ -8,12 +8,13 @@ use anyhow::{Context, Result, ensure};
 use chaos::endpoint::{Agent, Bye, Config, Dial, End, Reinvite, Report, tape};
 use chaos::lab::{Node, SIP_PORT};
 use chaos::speech::{Voice, likeness, samples};
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use proto::control::{MediaEncryption, Trunk};
 use serde_json::Value;
 use tests::peers::baresip::Phone;
+use tests::peers::quality;
 use tests::peers::sipp::{Scenario, Sipp};
-use tests::peers::{eventually, quality};
 use tests::scene::{FRA, IAD, SOON, Scene};
 
 use crate::run;

@@ -1,8 +1,8 @@
 //! Hosts behind 1:1 NAT without hairpinning, as in a cloud. Host N has 10.0.N.5 and the public 198.18.0.N.
 
 use anyhow::Result;
-use chaos::lab::process::Process;
 use chaos::peers::check_installed;
+use chaos::process::Process;
 use tests::host::Host;
 use tests::unit::Unit;
 

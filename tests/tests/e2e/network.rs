@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{bail, ensure};
 use chaos::lab::Node;
-use tests::peers::eventually;
+use chaos::wait::eventually;
 
 use crate::machine::{TIMEOUT, logged, prepare, run_apart, set, sh};
 use crate::run;

@@ -18,14 +18,15 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use chaos::lab::process::{Process, start_in};
 use chaos::lab::{Mesh, Node, Topology, bin_dir};
+use chaos::process::{Process, start_in};
+use chaos::wait::eventually;
 use tests::peers::asterisk::Pbx;
 use tests::peers::baresip::{Baresip, Phone};
 use tests::peers::config::Values;
 use tests::peers::kamailio::Kamailio;
 use tests::peers::linphone::Linphone;
-use tests::peers::{eventually, tone};
+use tests::peers::tone;
 use tests::scene::Scene;
 
 use crate::machine::{TIMEOUT, run_apart, sh};

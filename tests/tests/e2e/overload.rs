@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
-use chaos::lab::process::Signal;
 use chaos::lab::{Mesh, Node, Topology, bin_dir};
+use chaos::process::Signal;
 use proto::control::{DigestCredentials, Transport, Trunk};
 use tests::scene::{FRA, SOON};
 use tokio::net::UdpSocket;

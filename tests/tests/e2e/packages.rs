@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use chaos::endpoint::{Agent, Config, Dial};
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use tempfile::TempDir;
 use tests::container::{Container, Debian, SSH};
-use tests::peers::eventually;
 
 use crate::machine::{TIMEOUT, run_apart, sh};
 

@@ -6,8 +6,8 @@ use std::time::Instant;
 use anyhow::Result;
 use chaos::endpoint::{Agent, Config, Dial};
 use chaos::lab::{Node, SIP_PORT};
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
-use tests::peers::eventually;
 use tests::scene::{FRA, IAD, Scene};
 
 use crate::moved::MOVED;

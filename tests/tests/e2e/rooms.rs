@@ -7,9 +7,9 @@ use chaos::drill::rooms::stage::{HOTLINE, OWN_NUMBER, Party, RECORDED_LINE, conf
 use chaos::endpoint::now;
 use chaos::endpoint::tones::{FRAME, GREETING_FRAMES, has_tone};
 use chaos::peers::read_wav;
+use chaos::wait::eventually;
 use proto::time::Instant;
 use serde_json::{Value, json};
-use tests::peers::eventually;
 use tests::rooms::{AGENT_HZ, CALLER_HZ, COLLEAGUE_HZ, EXPERT_HZ, SUPERVISOR_HZ, Team};
 
 use crate::machine::TIMEOUT;

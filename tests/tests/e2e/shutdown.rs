@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use chaos::endpoint::{Agent, Bye, Config, Dial, Reinvite};
-use chaos::lab::process::Signal;
 use chaos::lab::{Node, SIP_PORT, admin};
+use chaos::process::Signal;
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use proto::control::pop_question::About;
 use tests::host::Host;
 use tests::peers::baresip::Phone;
-use tests::peers::eventually;
 use tests::scene::{FRA, IAD, SOON, Scene};
 use tests::unit::Unit;
 

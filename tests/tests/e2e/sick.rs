@@ -8,8 +8,8 @@ use chaos::drill::sick::WHOLE;
 use chaos::drill::{self, Drill, Outcome, Settings};
 use chaos::lab::host_fault::HostFault;
 use chaos::lab::{Mesh, Node, Topology, admin, bin_dir};
-use chaos::peers::eventually;
 use chaos::screen::Screen;
+use chaos::wait::eventually;
 
 use crate::run;
 

@@ -5,9 +5,9 @@ use std::process::Output;
 
 use anyhow::{Context as _, Result, ensure};
 use chaos::endpoint::{Agent, Config, Dial};
-use chaos::lab::process::Signal;
 use chaos::lab::{Mesh, Node, SIP_PORT, Topology, bin_dir};
-use chaos::peers::eventually;
+use chaos::process::Signal;
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use serde_json::Value;
 use tests::scene::{SOON, Scene};

@@ -88,7 +88,7 @@ fn what_is_offered_is_accepted_and_the_other_side_stays_plain() {
         anna.event("CALL_ESTABLISHED", SOON).await?;
         bert.event("CALL_ESTABLISHED", SOON).await?;
         let opened = "pop_srtp_opened_packets_total";
-        tests::peers::eventually("SRTP of anna is opened", SOON, async || {
+        chaos::wait::eventually("SRTP of anna is opened", SOON, async || {
             Ok((scene.metric(&Node::pop("fra1"), opened).await? > 100.0).then_some(()))
         })
         .await?;

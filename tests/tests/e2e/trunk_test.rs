@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use anyhow::{Context, Result};
 use chaos::endpoint::{Agent, Config};
 use chaos::lab::{Mesh, Node, Topology, bin_dir};
+use chaos::wait::eventually;
 use serde_json::Value;
-use tests::peers::eventually;
 use tests::peers::sipp::{Running, Scenario, Sipp};
 use tests::scene::{FRA, SOON, Scene};
 

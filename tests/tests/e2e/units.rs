@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use chaos::lab::process::{Process, Signal};
 use chaos::peers::check_installed;
+use chaos::process::{Process, Signal};
 use tests::host::Host;
 use tests::unit::{Unit, days_later};
 

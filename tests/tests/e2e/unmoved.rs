@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use chaos::endpoint::{Agent, Bye, Config, Reinvite};
 use chaos::lab::{Node, SIP_PORT};
+use chaos::wait::eventually;
 use futures_util::future::try_join_all;
 use serde_json::Value;
-use tests::peers::eventually;
 use tests::scene::{FRA, SOON, Scene};
 
 use crate::moved::{Caller, MOVED};

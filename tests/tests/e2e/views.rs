@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use chaos::endpoint::{Agent, Config, Dial};
-use chaos::lab::process::Signal;
 use chaos::lab::{Mesh, Node, SIP_PORT};
+use chaos::process::Signal;
+use chaos::wait::eventually;
 use futures_util::future::try_join_all;
 use pop_media::codec::Codec;
 use serde_json::{Value, json};
-use tests::peers::eventually;
 use tests::scene::{FRA, IAD, Scene};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};

@@ -79,7 +79,7 @@ fn no_metric_of_desk_is_gone() {
 
 #[test]
 fn no_metric_of_the_proxy_is_gone() {
-    hold_in_sources("0.4.0", "proxy-metrics.txt", "control-plane/meshctl/src/proxy");
+    hold_in_sources("0.4.0", "proxy-metrics.txt", "control-plane/meshctl/proxy/src");
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::drill::file::Domain;
 use crate::endpoint::tones::TonePhone;
 use crate::endpoint::{self, Agent, Config, Dial, Report};
 use crate::lab::{Mesh, SIP_PORT, Site};
-use crate::peers::eventually;
+use crate::wait::eventually;
 
 pub(super) const MENU_HZ: u16 = 500;
 pub(super) const MUSIC_HZ: u16 = 700;

@@ -14,11 +14,11 @@ use super::refunds::MENU_KEY;
 use crate::drill::file::Domain;
 use crate::lab::desk::bot_services::{BotServices, redirect_to_bot};
 use crate::lab::desk::{Api, Desk};
-use crate::lab::process::{Process, Signal, start_in};
 use crate::lab::{Mesh, admin};
 use crate::peers::browser::{Browser, Page};
-use crate::peers::eventually;
 use crate::peers::postgres::Postgres;
+use crate::process::{Process, Signal, start_in};
+use crate::wait::eventually;
 
 const INSTANCE_PORT: u16 = 8_446;
 /// Debian puts it outside the `PATH` of ordinary users.

@@ -21,8 +21,8 @@ use super::{records, short_calls};
 use crate::endpoint::tones::TonePhone;
 use crate::endpoint::{self, End, Report};
 use crate::lab::Mesh;
-use crate::peers::eventually;
 use crate::screen::Screen;
+use crate::wait::eventually;
 
 const GUESTS: &str = "guests hear and are heard again";
 const OVERHEARD: &str = "parties who heard somebody they must not";

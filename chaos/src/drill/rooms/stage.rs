@@ -15,7 +15,7 @@ use crate::endpoint::{self, Agent, Config, Dial, Side};
 use crate::lab::browsers::Tenant;
 use crate::lab::web::{Request, WebServer};
 use crate::lab::{Mesh, SIP_PORT, admin};
-use crate::peers::eventually;
+use crate::wait::eventually;
 
 pub const HOTLINE: &str = "+493290000000";
 /// Like [`HOTLINE`], with a recording. The app needs a domain.

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::Desk;
 use crate::lab::admin;
-use crate::peers::eventually;
+use crate::wait::eventually;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const SCOPES: &str =

@@ -15,7 +15,7 @@ use super::Api;
 use super::bot_services::{BotServices, POSTCODE, Phrases, is_audible};
 use crate::endpoint::tones::{FRAME, TonePhone};
 use crate::endpoint::{self, Agent, Dial};
-use crate::peers::eventually;
+use crate::wait::eventually;
 
 /// Longer than the bot waits for its database, or for a connector.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(80);

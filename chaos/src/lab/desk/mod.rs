@@ -13,10 +13,10 @@ use proto::identity::{Identity, Kind};
 use tokio::process::Command;
 
 pub use self::api::Api;
-use super::pki::Files;
-use super::process::{Process, check_executable, start_in};
 use super::{AppSite, Mesh, Site, admin};
-use crate::peers::eventually;
+use crate::pki::Files;
+use crate::process::{Process, check_executable, start_in};
+use crate::wait::eventually;
 
 pub const ADMINISTRATOR: &str = "you@example.com";
 const PORT: u16 = 8_445;

@@ -6,8 +6,8 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use super::{BrowserOptions, Engine};
-use crate::lab::process::{Process, start_in};
 use crate::peers::check_installed;
+use crate::process::{Process, start_in};
 
 /// The address bar's pop-ups are pages, which even a headless Chromium loads at a cost of 1.7 s of CPU.
 const CHROMIUM_FLAGS: &str = "--headless --remote-debugging-port=0 --no-first-run --disable-gpu \

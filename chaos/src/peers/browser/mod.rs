@@ -20,8 +20,8 @@ pub use self::page::Page;
 pub use self::phone::{CallState, Hearing, Library, Phone, PhoneOptions, PhoneState, Tone};
 use self::remote::Remote;
 use self::site::Site;
-use super::eventually;
-use crate::lab::process::{Process, Signal, signal_tree};
+use crate::process::{Process, Signal, signal_tree};
+use crate::wait::eventually;
 
 const START_TIMEOUT: Duration = Duration::from_secs(90);
 

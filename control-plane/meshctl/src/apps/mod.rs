@@ -1,22 +1,15 @@
 //! `meshctl apps`
 
-pub(crate) mod domains;
-pub(crate) mod menus;
 pub(crate) mod store;
 mod tokens;
 
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
+use meshctl_client::mesh::Mesh;
+use meshctl_client::table::{Printer, or_dash};
+use meshctl_client::values::{Pages, Read};
+use meshctl_client::write::Write;
 use serde_json::json;
-
-use crate::cli::{Pages, Read, Write};
-use crate::connect::Mesh;
-use crate::table::{Printer, or_dash};
-
-pub(crate) const NO_NODE: &str =
-    "No application node is running, so calls to apps and menus are rejected.";
-pub(crate) const NO_NODE_FIX: &str = "On a POP's host, install espeak-ng, add the line [apps] to \
-    /etc/voxmesh/pop-node.toml, and restart the POP.";
 
 #[derive(Subcommand)]
 pub(crate) enum Apps {
@@ -84,12 +77,13 @@ pub(crate) async fn run(command: Apps, mesh: &Mesh, printer: &Printer) -> Result
     match command {
         Apps::Put(args) => put(*args, mesh, printer).await,
         Apps::Set(args) => {
-            store::fetch(&args.settings.name, false, mesh).await?;
+            meshctl_client::apps::fetch(&args.settings.name, false, mesh).await?;
             put(*args, mesh, printer).await
         }
         Apps::Get { name } => {
-            let document =
-                store::document(&store::fetch(&name, false, mesh).await?.app.unwrap_or_default());
+            let document = store::document(
+                &meshctl_client::apps::fetch(&name, false, mesh).await?.app.unwrap_or_default(),
+            );
             let rows = document.as_object().into_iter().flatten().map(|(key, value)| {
                 vec![key.clone(), value.as_str().map_or_else(|| value.to_string(), or_dash)]
             });
@@ -113,18 +107,19 @@ async fn put(args: AppArgs, mesh: &Mesh, printer: &Printer) -> Result<()> {
 }
 
 async fn print_secret(args: &Secret, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let mut app = store::fetch(&args.name, true, mesh).await?.app.unwrap_or_default();
+    let mut app =
+        meshctl_client::apps::fetch(&args.name, true, mesh).await?.app.unwrap_or_default();
     let stored = app.secrets.len();
     if args.switch {
         ensure!(stored > 1, "app {} has no next secret: create one with --next", args.name);
         app.secrets.remove(0);
     } else if args.next && stored == 1 {
-        app.secrets.push(crate::tokens::make_secret()?);
+        app.secrets.push(meshctl_client::tokens::make_secret()?);
     }
     let secret = app.secrets.get(usize::from(args.next)).cloned().unwrap_or_default();
     let secret = if args.events { control_core::secrets::event_secret(&secret) } else { secret };
     if app.secrets.len() != stored {
-        store::put(app, &args.write, mesh).await?;
+        meshctl_client::apps::put(app, &args.write, mesh).await?;
     }
     printer.done(&json!({ "secret": secret }), &secret)
 }

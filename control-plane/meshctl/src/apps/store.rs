@@ -4,19 +4,15 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
+use meshctl_client::apps::{check_nodes, fetch, fetch_page, new_app, put};
+use meshctl_client::mesh::Mesh;
+use meshctl_client::refusal::optional;
+use meshctl_client::table::{Layout, Printer, or_dash};
+use meshctl_client::values::{Pages, Read};
+use meshctl_client::write::{Write, options};
 use proto::control::apps_client::AppsClient;
-use proto::control::{
-    App, DeleteAppRequest, GetAppRequest, GetAppResponse, ListRequest, PutAppRequest, Warning,
-    WriteResponse,
-};
+use proto::control::{App, DeleteAppRequest, WriteResponse};
 use serde_json::{Value, json};
-
-use super::{NO_NODE, NO_NODE_FIX};
-use crate::cli::{Pages, Read, Write};
-use crate::connect::{LIST_BYTES_MAX, Mesh, options};
-use crate::refusal::Refusal;
-use crate::table::{Layout, Printer, or_dash};
-use crate::tokens::make_secret;
 
 #[derive(Args)]
 pub(crate) struct Settings {
@@ -58,19 +54,10 @@ pub(crate) struct Settings {
 
 impl Settings {
     /// Returns the stored app, or a new one, with the flags applied.
-    pub(super) async fn amend(&self, mesh: &Mesh) -> Result<App> {
-        let mut app = match fetch(&self.name, false, mesh).await {
-            Err(error)
-                if error.downcast_ref().is_some_and(|r: &Refusal| r.has_reason("NOT_FOUND")) =>
-            {
-                App {
-                    app_id: self.name.clone(),
-                    secrets: vec![make_secret()?],
-                    etag: "0".into(),
-                    ..App::default()
-                }
-            }
-            found => found?.app.unwrap_or_default(),
+    pub(crate) async fn amend(&self, mesh: &Mesh) -> Result<App> {
+        let mut app = match optional(fetch(&self.name, false, mesh).await)? {
+            Some(found) => found.app.unwrap_or_default(),
+            None => new_app(&self.name)?,
         };
         app.tenant = self.tenant.clone().unwrap_or(app.tenant);
         app.fallback_url = self.fallback_url.clone().unwrap_or(app.fallback_url);
@@ -83,7 +70,7 @@ impl Settings {
         app.reach = self.reach.clone().unwrap_or(app.reach);
         app.reach.retain(|entry| !entry.is_empty());
         if let Some(file) = &self.secret_file {
-            app.secrets = vec![crate::text::read(file)?.trim().to_owned()];
+            app.secrets = vec![meshctl_client::text::read(file)?.trim().to_owned()];
         }
         // A retry must be the same request, but the first attempt has changed the etag.
         if self.write.request_id.is_some() {
@@ -92,7 +79,7 @@ impl Settings {
         Ok(app)
     }
 
-    pub(super) async fn store(&self, app: App, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    pub(crate) async fn store(&self, app: App, mesh: &Mesh, printer: &Printer) -> Result<()> {
         let name = &self.name;
         let document = document(&app);
         let is_new_program = app.etag == "0" && app.menu.is_none();
@@ -106,38 +93,14 @@ impl Settings {
                 "`meshctl apps secret {name}` prints the secret that signs its webhooks"
             ));
         }
-        let warnings = crate::review::print_warnings(check_nodes(mesh).await, printer);
+        let warnings = meshctl_client::review::print_warnings(check_nodes(mesh).await, printer);
         let sentence = format!("app/{name} stored at revision {revision}");
         let document = json!({ "app": document, "revision": revision, "warnings": warnings });
         printer.done(&document, &sentence)
     }
 }
 
-async fn check_nodes(mesh: &Mesh) -> Vec<Warning> {
-    // Permission to write apps does not imply permission to list nodes.
-    let members = crate::survey::members(mesh).await;
-    if members.is_ok_and(|members| !members.app_nodes.iter().any(|node| node.alive)) {
-        return vec![Warning {
-            message: NO_NODE.into(),
-            fix: NO_NODE_FIX.into(),
-            ..<_>::default()
-        }];
-    }
-    Vec::new()
-}
-
-pub(crate) async fn fetch(name: &str, reveal: bool, mesh: &Mesh) -> Result<GetAppResponse> {
-    let request = GetAppRequest { app_id: name.to_owned(), reveal, ..<_>::default() };
-    mesh.call(request, async |channel, request| AppsClient::new(channel).get(request).await).await
-}
-
-pub(crate) async fn put(app: App, write: &Write, mesh: &Mesh) -> Result<u64> {
-    let request = PutAppRequest { options: options(write), app: Some(app) };
-    let ask = async |channel, request| AppsClient::new(channel).put(request).await;
-    Ok(mesh.call(request, ask).await?.header.unwrap_or_default().revision)
-}
-
-pub(super) async fn delete(
+pub(crate) async fn delete(
     name: &str,
     write: &Write,
     mesh: &Mesh,
@@ -148,7 +111,7 @@ pub(super) async fn delete(
     print_deleted("app", name, mesh.call(request, ask).await?, printer)
 }
 
-pub(super) fn print_deleted(
+pub(crate) fn print_deleted(
     kind: &str,
     name: &str,
     answer: WriteResponse,
@@ -159,7 +122,7 @@ pub(super) fn print_deleted(
     printer.done(&json!({ "deleted": name, "revision": revision }), &sentence)
 }
 
-pub(super) async fn list(
+pub(crate) async fn list(
     filter: fn(&App) -> bool,
     pages: Pages,
     read: Read,
@@ -167,13 +130,9 @@ pub(super) async fn list(
     printer: &Printer,
 ) -> Result<()> {
     let fetch = async |page_size: u32, page_token: String| {
-        let request = ListRequest { read: read.options(), page_size, page_token, consistency: 0 };
-        let ask = async |channel, request| {
-            AppsClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX).list(request).await
-        };
-        let mut answer = mesh.call(request, ask).await?;
-        answer.apps.retain(filter);
-        anyhow::Ok((answer.apps, answer.next_page_token))
+        let (mut apps, next) = fetch_page(page_size, page_token, read, mesh).await?;
+        apps.retain(filter);
+        anyhow::Ok((apps, next))
     };
     let head = &["APP", "TENANT", "ANSWERS WITH", "DOMAIN"];
     printer.paged(pages, 1_000, Layout { head, row, document }, fetch).await

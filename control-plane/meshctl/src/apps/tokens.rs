@@ -2,20 +2,19 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use control_plane::driver::wall_ms;
-use proto::control::access_client::AccessClient;
+use control_plane::clock::wall_ms;
+use meshctl_client::api_tokens::Secret;
+use meshctl_client::apps::{create_token, default_principal, fetch};
+use meshctl_client::mesh::Mesh;
+use meshctl_client::roles;
+use meshctl_client::table::{Printer, note};
+use meshctl_client::values::{duration_ms, moment};
+use meshctl_client::write::{Write, new_request_id, options, options_of};
 use proto::control::apps_client::AppsClient;
-use proto::control::{
-    AppToken, BindRequest, Binding, CreateAppTokenRequest, RevokeAppTokenRequest,
-};
+use proto::control::{AppToken, Binding, RevokeAppTokenRequest};
 use serde_json::{Value, json};
 
-use super::store::{fetch, print_deleted};
-use crate::api_tokens::Secret;
-use crate::cli::Write;
-use crate::connect::{Mesh, new_request_id, options, options_of};
-use crate::table::{Printer, note};
-use crate::values::{duration_ms, moment};
+use super::store::print_deleted;
 
 #[derive(Subcommand)]
 pub(crate) enum Tokens {
@@ -74,32 +73,20 @@ pub(super) async fn run(command: Tokens, mesh: &Mesh, printer: &Printer) -> Resu
 
 async fn create(args: Create, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let Create { app, principal, role, ttl, write } = args;
-    let principal = principal.unwrap_or_else(|| format!("service/app-{app}"));
+    let principal = principal.unwrap_or_else(|| default_principal(&app));
     anyhow::ensure!(
         principal.starts_with("service/") && !principal.contains('*'),
         "--principal must be service/NAME"
     );
     if let Some(role_id) = role {
         let tenant = fetch(&app, false, mesh).await?.app.unwrap_or_default().tenant;
-        let binding =
-            Some(Binding { principal: principal.clone(), role_id, tenant, ..<_>::default() });
-        let request = BindRequest { options: Some(options_of(&write, new_request_id())), binding };
-        mesh.call(request, async |channel, request| AccessClient::new(channel).bind(request).await)
-            .await?;
+        let binding = Binding { principal: principal.clone(), role_id, tenant, ..<_>::default() };
+        roles::bind(binding, Some(options_of(&write, new_request_id())), mesh).await?;
     }
-    let Secret { text, sha256: secret_sha256 } = Secret::new()?;
     let expires_ms = ttl.map_or(0, |ttl| wall_ms().saturating_add(ttl));
-    let id = proto::apps::token_id(&secret_sha256);
-    let token = Some(AppToken {
-        app_id: app.clone(),
-        principal,
-        secret_sha256,
-        expires_ms,
-        ..<_>::default()
-    });
-    let request = CreateAppTokenRequest { options: options(&write), token };
-    let ask = async |channel, request| AppsClient::new(channel).create_token(request).await;
-    let revision = mesh.call(request, ask).await?.header.unwrap_or_default().revision;
+    let token = AppToken { app_id: app.clone(), principal, expires_ms, ..<_>::default() };
+    let (Secret { text, sha256 }, revision) = create_token(token, &write, mesh).await?;
+    let id = proto::apps::token_id(&sha256);
     printer.done(&json!({ "token": text, "id": id, "revision": revision }), &text)?;
     let mut stored = fetch(&app, false, mesh).await.unwrap_or_default().tokens.into_iter();
     if let Some(token) =

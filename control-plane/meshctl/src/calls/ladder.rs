@@ -3,39 +3,15 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
-use proto::control::LegsQuestion;
-use proto::id::CallId;
-use serde::{Deserialize, Serialize};
+use meshctl_client::mesh::Mesh;
+use meshctl_client::survey;
+use meshctl_client::table::Printer;
+use meshctl_views::calls::find::{Leg, search};
+use meshctl_views::calls::ladder::{Ladder, collect};
+use meshctl_views::calls::quality::CallQuality;
 use serde_json::json;
 
-use super::find::{Leg, SearchResult, search};
-use super::quality::CallQuality;
-use crate::connect::Mesh;
-use crate::survey;
-use crate::table::Printer;
-
 const ARROW_WIDTH: usize = 26;
-/// A search by id also returns the calls that were merged into it.
-const PARTS_MAX: u32 = 16;
-
-/// One SIP message.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Step {
-    pub(crate) unix_ns: u64,
-    pub(crate) sent: bool,
-    pub(crate) method: String,
-    pub(crate) status: Option<u16>,
-    pub(crate) sequence: u16,
-    pub(crate) sdp: bool,
-    pub(crate) peer: Option<String>,
-}
-
-impl Step {
-    pub(crate) fn words(&self) -> String {
-        let status = self.status.map_or(String::new(), |status| format!("{status} "));
-        format!("{status}{}{}", self.method, if self.sdp { " SDP" } else { "" })
-    }
-}
 
 struct LadderRow {
     unix_ns: u64,
@@ -53,25 +29,6 @@ impl LadderRow {
     }
 }
 
-/// Apps identify a call by its CallSid.
-fn parse_id(text: &str) -> Option<String> {
-    CallId::parse(text.strip_prefix("CA").unwrap_or(text)).map(|id| id.to_string())
-}
-
-fn with_messages(text: &str) -> LegsQuestion {
-    let limit = if parse_id(text).is_some() { PARTS_MAX } else { 2 };
-    LegsQuestion { text: text.into(), limit, with_steps: true, ..<_>::default() }
-}
-
-/// Returns the id of the call that was named, or else of the newest.
-fn choose(calls: &[Vec<Leg>], wanted: &str) -> Option<String> {
-    // A call created by an attended transfer has only the legs that joined it.
-    let is_found = |id: &String| {
-        calls.iter().flatten().any(|leg| leg.call() == id.as_str() || leg.joined.contains(id))
-    };
-    parse_id(wanted).filter(is_found).or_else(|| Some(calls.last()?.first()?.call().to_owned()))
-}
-
 /// Digits alone are more likely a number than the start of an id.
 fn unknown(wanted: &str) -> &'static str {
     let digits = wanted.strip_prefix("CA").unwrap_or(wanted);
@@ -85,47 +42,19 @@ fn unknown(wanted: &str) -> &'static str {
     }
 }
 
-/// One call and those that were merged into it.
-pub(crate) struct Ladder {
-    pub(crate) id: String,
-    pub(crate) legs: Vec<Leg>,
-    missing: Vec<serde_json::Value>,
-}
-
-/// Returns the legs of a call with their messages, or `None` if no POP knows it.
-pub(crate) async fn collect(
-    wanted: &str,
-    search: impl AsyncFn(LegsQuestion) -> Result<SearchResult>,
-) -> Result<Option<Ladder>> {
-    let mut found = search(with_messages(wanted)).await?;
-    let Some(id) = choose(&found.calls, wanted) else { return Ok(None) };
-    // Only one POP knows a SIP Call-ID.
-    if id != wanted {
-        found = search(with_messages(&id)).await?;
-    }
-    let mut legs: Vec<Leg> = found.calls.into_iter().flatten().collect();
-    let joined: BTreeSet<String> = legs.iter().flat_map(|leg| leg.joined.clone()).collect();
-    for call in joined.iter().filter(|call| **call != id) {
-        let more = search(with_messages(call)).await?.calls.into_iter().flatten();
-        let known: BTreeSet<String> = legs.iter().map(|leg| leg.call().to_owned()).collect();
-        legs.extend(more.filter(|leg| !known.contains(leg.call()) && !leg.steps.is_empty()));
-    }
-    Ok(Some(Ladder { id, legs, missing: found.missing }))
-}
-
 pub(super) async fn run(wanted: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let ladder = collect(wanted, async |about| search(mesh, about).await).await?;
     let Ladder { id, legs, missing } = ladder.with_context(|| unknown(wanted))?;
     let mut pops = survey::pops(mesh).await?;
     pops.retain(|(pop, _)| legs.iter().any(|leg| leg.pop == *pop && !leg.steps.is_empty()));
-    let sounds = super::all(mesh, &pops, &id).await.sounds;
+    let sounds = meshctl_views::calls::all(mesh, &pops, &id).await.sounds;
     let mut text = format!("call {}", id.escape_debug());
     if let Some(Leg { from, to, started, .. }) = legs.first() {
         text += &format!(" from {} to {to}, {started}\n", from.as_deref().unwrap_or("anonymous"));
     }
     text.extend(legs.iter().map(|leg| describe(leg, &legs)));
     text += "\n";
-    text += &crate::table::table(
+    text += &meshctl_client::table::table(
         &["SECONDS", "CALLER", "", "POP", "", "CALLEE"],
         &to_rows(&legs, &sounds),
     );
@@ -208,17 +137,6 @@ fn to_rows(legs: &[Leg], sounds: &[CallQuality]) -> Vec<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_call_that_is_named_goes_before_those_that_joined_it() {
-        let [first, second, made] = ["a", "b", "c"].map(|digit| digit.repeat(32));
-        let calls = [&first, &second].map(|id| json!([{ "call_id": id, "joined": [made] }]));
-        let calls: Vec<Vec<Leg>> = serde_json::from_value(json!(calls)).unwrap();
-        assert_eq!(choose(&calls, &made).as_ref(), Some(&made));
-        assert_eq!(choose(&calls, &format!("CA{first}")).as_ref(), Some(&first));
-        assert_eq!(choose(&calls, "+4930123456").as_ref(), Some(&second));
-        assert_eq!(choose(&[], &first), None);
-    }
 
     #[test]
     fn the_start_of_an_id_is_told_from_a_number() {

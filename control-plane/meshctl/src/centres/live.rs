@@ -1,28 +1,18 @@
-//! `meshctl centres show` and `meshctl tickets`: what the routers report.
-//!
-//! Their documents are passed on as JSON, so that the fields of newer nodes reach `--output json`.
+//! `meshctl centres show`
 
-use std::collections::BTreeMap;
-
-use anyhow::{Context as _, Result, ensure};
-use clap::{Args, Subcommand};
+use anyhow::{Result, ensure};
+use clap::Args;
 use control_core::object::Object as _;
-use proto::control::centres_client::CentresClient;
+use meshctl_client::mesh::Mesh;
+use meshctl_client::objects;
+use meshctl_client::table::{Printer, cell, note, table};
+use meshctl_client::values::Read;
+use meshctl_views::routers::fetch;
 use proto::control::{Centre, CentreQuestion};
-use serde::Deserialize;
-use serde_json::{Map, Value, json};
-use tonic::Code;
-
-use crate::cli::Read;
-use crate::connect::{LIST_BYTES_MAX, Mesh};
-use crate::objects::{self, cell};
-use crate::refusal::Refusal;
-use crate::table::{Printer, note, table};
+use serde_json::{Value, json};
 
 const QUEUE_COLUMNS: [&str; 9] =
     ["name", "open", "waiting", "oldest_s", "estimate_s", "unservable", "free", "ringing", "away"];
-const TICKET_COLUMNS: [&str; 7] =
-    ["tenant", "ticket", "queue", "channel", "state", "waited_s", "agent"];
 
 #[derive(Args)]
 pub(crate) struct Show {
@@ -30,66 +20,7 @@ pub(crate) struct Show {
     tenant: String,
 }
 
-#[derive(Subcommand)]
-pub(crate) enum Tickets {
-    /// List waiting and assigned tickets in the order of service, up to 1,000 for each centre
-    List {
-        /// Only those of this tenant
-        #[arg(long)]
-        tenant: Option<String>,
-        /// Only those of this queue
-        #[arg(long)]
-        queue: Option<String>,
-    },
-    /// Explain why a ticket is waiting: its steps, and why each agent is not offered it
-    Explain {
-        /// Ticket id, or the CallSid of its call
-        ticket: String,
-        /// Look only in this tenant's centre
-        #[arg(long)]
-        tenant: Option<String>,
-    },
-}
-
-#[derive(Deserialize)]
-struct NodeDocument {
-    routers: Vec<Map<String, Value>>,
-    left_out: u32,
-}
-
-/// Returns the document of each router, with its node and region, and why each incomplete node is so.
-pub(crate) async fn fetch(
-    question: CentreQuestion,
-    mesh: &Mesh,
-) -> Result<(Vec<Value>, BTreeMap<String, String>)> {
-    let ask = async |channel, request| {
-        CentresClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX).query(request).await
-    };
-    let mut routers = Vec::new();
-    let mut missing = BTreeMap::new();
-    for node in mesh.call(question, ask).await?.nodes {
-        let name = node.node;
-        if !node.error.is_empty() {
-            missing.insert(name, node.error);
-            continue;
-        }
-        let document: NodeDocument = serde_json::from_str(&node.document)
-            .with_context(|| format!("cannot parse the response from {name}"))?;
-        if document.left_out > 0 {
-            let count = document.left_out;
-            let why = format!("{count} routers did not fit in its response: name one tenant");
-            missing.insert(name.clone(), why);
-        }
-        for mut router in document.routers {
-            router.insert("node".into(), name.clone().into());
-            router.insert("region".into(), node.region.clone().into());
-            routers.push(Value::Object(router));
-        }
-    }
-    Ok((routers, missing))
-}
-
-async fn query(question: CentreQuestion, mesh: &Mesh) -> Result<Vec<Value>> {
+pub(crate) async fn query(question: CentreQuestion, mesh: &Mesh) -> Result<Vec<Value>> {
     let (routers, missing) = fetch(question, mesh).await?;
     for (name, why) in &missing {
         note(&format!("{name} is missing: {why}"));
@@ -101,16 +32,16 @@ async fn query(question: CentreQuestion, mesh: &Mesh) -> Result<Vec<Value>> {
     Ok(routers)
 }
 
-fn field<'a>(document: &'a Value, name: &str) -> &'a Value {
+pub(crate) fn field<'a>(document: &'a Value, name: &str) -> &'a Value {
     document.get(name).unwrap_or(&Value::Null)
 }
 
-fn items<'a>(document: &'a Value, name: &str) -> &'a [Value] {
+pub(crate) fn items<'a>(document: &'a Value, name: &str) -> &'a [Value] {
     field(document, name).as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Formats one row for each document, and one column for each of these fields.
-fn tabulate(documents: &[Value], columns: &[&str]) -> String {
+pub(crate) fn tabulate(documents: &[Value], columns: &[&str]) -> String {
     let head: Vec<_> = columns.iter().map(|name| name.replace('_', " ").to_uppercase()).collect();
     let row = |document| columns.iter().map(|name| cell(field(document, name))).collect();
     let rows: Vec<_> = documents.iter().map(row).collect();
@@ -147,56 +78,4 @@ fn describe_router(router: &Value) -> String {
         text += &tabulate(agents, &["agent", "status", "reason", "items"]);
     }
     text
-}
-
-pub(crate) async fn run(command: Tickets, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    match command {
-        Tickets::List { tenant, queue } => {
-            let tenant = tenant.unwrap_or_default();
-            let mut tickets = Vec::new();
-            for router in query(CentreQuestion { tenant, ticket: String::new() }, mesh).await? {
-                for ticket in items(&router, "tickets").iter().filter_map(Value::as_object) {
-                    let mut ticket = ticket.clone();
-                    ticket.insert("tenant".into(), field(&router, "tenant").clone());
-                    tickets.push(Value::Object(ticket));
-                }
-            }
-            tickets.retain(|one| queue.as_deref().is_none_or(|queue| field(one, "queue") == queue));
-            printer.done(&tickets, tabulate(&tickets, &TICKET_COLUMNS).trim_end())
-        }
-        Tickets::Explain { ticket, tenant } => {
-            let message = format!("no router has the ticket {ticket:?}");
-            let is_named = !ticket.is_empty();
-            let question = CentreQuestion { tenant: tenant.unwrap_or_default(), ticket };
-            let routers = if is_named { query(question, mesh).await? } else { Vec::new() };
-            if routers.is_empty() {
-                let fix = "see `meshctl tickets list`; a ticket is gone once it has ended";
-                return Err(Refusal::local(Code::NotFound, "NOT_FOUND", message, fix).into());
-            }
-            let parts: Vec<_> = routers.iter().map(describe_ticket).collect();
-            printer.done(&routers, parts.join("\n").trim_end())
-        }
-    }
-}
-
-fn describe_ticket(router: &Value) -> String {
-    let explanation = field(router, "explanation");
-    let ticket = |name| cell(field(field(explanation, "ticket"), name));
-    let mut text = format!(
-        "Ticket {} of {} in queue {}: {}, waited {} s",
-        ticket("ticket"),
-        cell(field(router, "tenant")),
-        ticket("queue"),
-        ticket("state"),
-        ticket("waited_s"),
-    );
-    text.extend(field(explanation, "position").as_u64().map(|at| format!(", position {at}")));
-    text.push('\n');
-    text.extend(items(explanation, "steps").iter().map(|step| format!("  {}\n", cell(step))));
-    let agents = field(explanation, "agents").as_object().into_iter().flatten();
-    let agents: Vec<_> = agents.map(|(agent, why)| json!({ "agent": agent, "why": why })).collect();
-    if agents.is_empty() {
-        return text + "\nNo agent is logged in.\n";
-    }
-    text + "\n" + &tabulate(&agents, &["agent", "why"])
 }

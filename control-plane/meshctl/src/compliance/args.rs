@@ -3,11 +3,10 @@
 use std::str::FromStr;
 
 use clap::{Args, Subcommand};
-
-use crate::cli::Write;
-use crate::values::{
+use meshctl_client::values::{
     Address, EndUser, Expected, Kind, Pages, Read, Status, Type, duration_ms, moment_ms,
 };
+use meshctl_client::write::Write;
 
 #[derive(Subcommand)]
 pub(crate) enum Compliance {

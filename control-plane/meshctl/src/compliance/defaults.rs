@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, anyhow, bail};
+use meshctl_client::mesh::Mesh;
+use meshctl_client::values::{Address, Type};
+use meshctl_client::write::{Write, options};
 use proto::control::compliance_client::ComplianceClient;
 use proto::control::{
     ListComplianceRequest, NumberPolicy, PutNumberPolicyRequest, PutRequirementRequest,
@@ -12,9 +15,6 @@ use serde_json::json;
 
 use super::args::Defaults;
 use super::{To, show_requirements};
-use crate::cli::Write;
-use crate::connect::{Mesh, options};
-use crate::values::{Address, Type};
 
 const DAY_MS: u64 = 86_400_000;
 /// The control plane's default when there is no policy.

@@ -6,7 +6,10 @@ mod records;
 
 use anyhow::Result;
 pub(crate) use args::Compliance;
-use args::{Policies, PutPolicy, PutRequirement, Requirements};
+use meshctl_client::mesh::Mesh;
+use meshctl_client::table::{Printer, or_dash};
+use meshctl_client::values::{Address, EndUser, Read, Type};
+use meshctl_client::write::options;
 use proto::control::compliance_client::ComplianceClient;
 use proto::control::{
     DeleteNumberPolicyRequest, DeleteRequirementRequest, ListComplianceRequest, NumberPolicy,
@@ -14,9 +17,7 @@ use proto::control::{
 };
 use serde_json::json;
 
-use crate::connect::{Mesh, options};
-use crate::table::{Printer, or_dash};
-use crate::values::{Address, EndUser, Read, Type};
+use self::args::{Policies, PutPolicy, PutRequirement, Requirements};
 
 /// The connection and the output.
 type To<'a> = (&'a Mesh, &'a Printer);
@@ -160,10 +161,11 @@ fn span(ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+
     #[test]
     fn spans_are_shown_as_they_are_given() {
         for text in ["45d", "36h", "90m", "5s", "1500ms"] {
-            assert_eq!(super::span(crate::values::duration_ms(text).unwrap()), text);
+            assert_eq!(super::span(meshctl_client::values::duration_ms(text).unwrap()), text);
         }
         assert_eq!(super::span(0), "0ms");
     }

@@ -2,6 +2,9 @@
 
 use anyhow::Result;
 use control_plane::hex::hex;
+use meshctl_client::table::{Layout, or_dash};
+use meshctl_client::values::{EndUser, Kind, Pages, Read, Status, Type, moment};
+use meshctl_client::write::options;
 use proto::control::compliance_client::ComplianceClient;
 use proto::control::{
     ComplianceRecord, DeleteComplianceRecordRequest, GetComplianceRecordRequest,
@@ -11,9 +14,6 @@ use serde_json::{Value, json};
 
 use super::args::{PutRecord, Records};
 use super::{To, any, print_done};
-use crate::connect::options;
-use crate::table::{Layout, or_dash};
-use crate::values::{EndUser, Kind, Pages, Read, Status, Type, moment};
 
 pub(super) async fn run(command: Records, (mesh, printer): To<'_>) -> Result<()> {
     match command {

@@ -5,6 +5,9 @@ use std::rc::Rc;
 
 use anyhow::{Result, anyhow, ensure};
 use control_core::state::limits::PICK_MAX;
+use meshctl_client::mesh::Mesh;
+use meshctl_client::values::exact_moment;
+use meshctl_client::write::{Write, announce, new_request_id, options_of};
 use proto::control::known_numbers::Standing;
 use proto::control::{Block, ListBlocksRequest, MoveBlocksRequest, Shelf, UnimportBlocksRequest};
 use serde_json::json;
@@ -15,10 +18,7 @@ use super::batches::{self, ExistingRange};
 use super::entries::{Entry, Place, value};
 use super::typed::{self, NumberFormat};
 use super::{To, client};
-use crate::cli::Write;
-use crate::connect::{Mesh, announce, new_request_id, options_of};
 use crate::rows::RowErrors;
-use crate::values::exact_moment;
 
 /// Removes the entries that match the inventory exactly.
 pub(super) async fn undo(

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use encoding_rs::Encoding;
+use meshctl_client::text;
+use meshctl_client::values::{
+    ComplianceRefs, Expected, Filter, Pages, Read, State, Type, duration_ms, moment_ms, tag,
+};
+use meshctl_client::write::Write;
 use proto::control::Tag;
 
 use super::typed;
-use crate::cli::Write;
-use crate::text;
-use crate::values::{
-    ComplianceRefs, Expected, Filter, Pages, Read, State, Type, duration_ms, moment_ms, tag,
-};
 
 /// Two of these are never used at once, so their size does not matter.
 #[derive(Subcommand)]

@@ -4,13 +4,13 @@ use std::io::{IsTerminal, Write as _};
 
 use anyhow::{Context, Result};
 use control_core::command::IMPORT_MAX;
+use meshctl_client::mesh::Mesh;
 use prost::Message;
 use proto::control::known_numbers::Standing;
 use proto::control::{Block, CheckImportRequest, KnownNumbers};
 
 use super::client;
 use super::entries::{Entry, value};
-use crate::connect::Mesh;
 
 /// Keeps a request well below a control node's size limit.
 const BATCH_BYTES_MAX: usize = 512 * 1024;
@@ -130,8 +130,8 @@ mod tests {
 
     use proto::control::{ImportBlocksRequest, Tag};
 
-    use super::super::entries::Place;
     use super::*;
+    use crate::numbers::entries::Place;
 
     #[test]
     fn batches_are_bounded_in_count_and_size_and_lose_nothing() {

@@ -6,8 +6,13 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use control_core::command::IMPORT_MAX;
+use meshctl_client::mesh::Mesh;
+use meshctl_client::text;
+use meshctl_client::values::counted;
+use meshctl_client::write::{announce, new_options, options};
 use proto::control::known_numbers::Standing;
-use proto::control::{Block, ImportBlocksRequest};
+use proto::control::{Block, ImportBlocksRequest, Shelf};
+use proto::e164::E164;
 use serde_json::json;
 use tonic::Code;
 
@@ -17,10 +22,7 @@ use super::entries::{Entries, Entry};
 use super::sheet::{self, Defaults};
 use super::typed::{self, NumberFormat};
 use super::{To, amend, client};
-use crate::connect::{announce, options};
 use crate::rows::RowErrors;
-use crate::text;
-use crate::values::counted;
 
 pub(super) async fn run(import: Import, to: To<'_>) -> Result<()> {
     let defaults = Defaults {
@@ -67,6 +69,17 @@ pub(super) async fn run_block(import: ImportBlock, to: To<'_>) -> Result<()> {
     need_pool(&defaults)?;
     entries.add(None, block(&import.first, import.count, &defaults));
     execute(entries.finish()?, &import.how, IMPORT_MAX, to).await
+}
+
+/// Imports a number that is not in the inventory.
+pub(crate) async fn import_one(number: &E164, pool: &str, mesh: &Mesh) -> Result<()> {
+    let defaults =
+        Defaults { shelf: Shelf { pool: pool.into(), ..Shelf::default() }, ..<_>::default() };
+    let mut entries = Entries::default();
+    entries.add(None, block(number.as_str(), 1, &defaults));
+    let blocks = entries.finish()?.iter().map(Entry::block).collect();
+    let ask = async |channel, request| client(channel).import_blocks(request).await;
+    mesh.call(ImportBlocksRequest { options: new_options(), blocks }, ask).await.map(drop)
 }
 
 fn defaults(how: &ImportArgs) -> Defaults {

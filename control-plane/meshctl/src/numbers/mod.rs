@@ -11,24 +11,27 @@ pub(crate) mod typed;
 
 use anyhow::{Result, bail};
 pub(crate) use args::Numbers;
-use args::{Allocate, List, NumberArgs, Range, Reservations, Reserve};
+pub(crate) use import::import_one;
+use meshctl_client::documents;
+use meshctl_client::mesh::{Channel, LIST_BYTES_MAX, Mesh};
+use meshctl_client::table::Printer;
+use meshctl_client::values::{Filter, Pages, Read, State, Type};
+use meshctl_client::write::{new_options, options};
 use proto::control::allocate_number_request::Which;
 use proto::control::numbers_client::NumbersClient;
 use proto::control::{
     ActivateNumberRequest, AllocateNumberRequest, BatchAllocateRequest, BlockNumbersRequest,
     CancelReservationRequest, Candidates, DecommissionNumbersRequest, ExtendReservationRequest,
     GetNumberRequest, GetReservationRequest, ListAvailableRequest, ListBlocksRequest,
-    ListNumbersRequest, ListPoolsRequest, ListReservationsRequest, NumberPick, RejectNumberRequest,
-    ReleaseNumberRequest, ReserveNumbersRequest, ResumeNumberRequest, SelectCallerIdRequest,
-    SuspendNumberRequest, Tags, TransferNumberRequest, UnblockNumbersRequest, UpdateNumberRequest,
+    ListNumbersRequest, ListPoolsRequest, ListReservationsRequest, Number, NumberPick, NumberState,
+    RejectNumberRequest, ReleaseNumberRequest, ReserveNumbersRequest, ResumeNumberRequest,
+    RouteCandidate, SelectCallerIdRequest, SuspendNumberRequest, Tags, TransferNumberRequest,
+    UnblockNumbersRequest, UpdateNumberRequest,
 };
+use proto::e164::E164;
 use serde_json::json;
-pub(crate) use show::tag_map;
 
-use crate::connect::{Channel, LIST_BYTES_MAX, Mesh, options};
-use crate::docs;
-use crate::table::Printer;
-use crate::values::{Filter, Pages, Read, State, Type};
+use self::args::{Allocate, List, NumberArgs, Range, Reservations, Reserve};
 
 /// Numbers and blocks of one page.
 const PAGE: u32 = 1_000;
@@ -55,7 +58,7 @@ pub(crate) async fn run(command: Numbers, mesh: &Mesh, printer: &Printer) -> Res
             crate::tenants::warn_if_new(&tenant, allocate(*args, to), mesh, printer).await
         }
         Numbers::Reclaim { number, tenant, to: trunks, write } => {
-            let candidates = docs::candidates(&trunks)?;
+            let candidates = documents::candidates(&trunks)?;
             let options = options(&write);
             let which = Some(Which::E164(number));
             let request =
@@ -64,11 +67,7 @@ pub(crate) async fn run(command: Numbers, mesh: &Mesh, printer: &Printer) -> Res
         }
         Numbers::Reserve(args) => reserve(args, to).await,
         Numbers::Reservations(command) => reservations(command, to).await,
-        Numbers::Get { number, read } => {
-            let request = GetNumberRequest { read: read.options(), e164: number, consistency: 0 };
-            let ask = async |channel, request| client(channel).get(request).await;
-            show::one(mesh.call(request, ask).await?.number, printer)
-        }
+        Numbers::Get { number, read } => show::one(get(number, read, mesh).await?, printer),
         Numbers::List(args) => list(*args, to).await,
         Numbers::Available { filter, prefix, count, read } => {
             let shelf = Some(filter.shelf());
@@ -140,7 +139,7 @@ async fn change(command: Numbers, to: To<'_>) -> Result<()> {
             mesh.call(request, async |channel, r| client(channel).resume(r).await).await?.number
         }
         Numbers::Set { number: e164, tenant, to, tag, expected, write } => {
-            let candidates = to.map(|to| docs::candidates(&to)).transpose()?;
+            let candidates = to.map(|to| documents::candidates(&to)).transpose()?;
             let request = UpdateNumberRequest {
                 options: options(&write),
                 e164,
@@ -188,6 +187,51 @@ async fn change_range(command: Numbers, (mesh, printer): To<'_>) -> Result<()> {
     printer.done(&json!({ "changed": changed }), &format!("{changed} numbers {done}"))
 }
 
+pub(crate) async fn get(e164: String, read: Read, mesh: &Mesh) -> Result<Option<Number>> {
+    let request = GetNumberRequest { read: read.options(), e164, consistency: 0 };
+    let ask = async |channel, request| client(channel).get(request).await;
+    Ok(mesh.call(request, ask).await?.number)
+}
+
+/// Returns the first of a tenant's active numbers that start with these digits.
+pub(crate) async fn find_active(
+    tenant: &str,
+    prefix: String,
+    mesh: &Mesh,
+) -> Result<Option<Number>> {
+    let fetch = async |page_size, page_token| {
+        let request = ListNumbersRequest {
+            state: NumberState::Active.into(),
+            tenant: tenant.into(),
+            prefix: prefix.clone(),
+            page_size,
+            page_token,
+            ..<_>::default()
+        };
+        let ask = async |channel, request| client(channel).list(request).await;
+        let answer = mesh.call(request, ask).await?;
+        Ok((answer.numbers, answer.next_page_token))
+    };
+    Ok(meshctl_client::mesh::fetch_all(fetch).await?.into_iter().next())
+}
+
+pub(crate) async fn allocate_named(
+    number: &E164,
+    tenant: &str,
+    candidate: RouteCandidate,
+    mesh: &Mesh,
+) -> Result<Option<Number>> {
+    let request = AllocateNumberRequest {
+        options: new_options(),
+        tenant: tenant.into(),
+        which: Some(Which::E164(number.as_str().into())),
+        candidates: vec![candidate],
+        ..<_>::default()
+    };
+    let ask = async |channel, request| client(channel).allocate(request).await;
+    Ok(mesh.call(request, ask).await?.number)
+}
+
 async fn allocate_one(request: AllocateNumberRequest, (mesh, printer): To<'_>) -> Result<()> {
     let ask = async |channel, request| client(channel).allocate(request).await;
     show::one(mesh.call(request, ask).await?.number, printer)
@@ -195,7 +239,7 @@ async fn allocate_one(request: AllocateNumberRequest, (mesh, printer): To<'_>) -
 
 /// Allocates: a single one with the plain request, several with the batch.
 async fn allocate(args: Allocate, to: To<'_>) -> Result<()> {
-    let candidates = docs::candidates(&args.to)?;
+    let candidates = documents::candidates(&args.to)?;
     let mut filter = args.filter.clone();
     filter.pool = args.any.clone().or(filter.pool);
     let pick = pick(args.numbers, &filter, args.prefix, args.count)?;

@@ -7,14 +7,14 @@ use anyhow::{Result, bail, ensure};
 use csv::StringRecord;
 use icu_normalizer::ComposingNormalizerBorrowed;
 use mesh_numbers::{ascii, is_digits};
+use meshctl_client::table::note;
+use meshctl_client::values::{Type, tag};
 use proto::control::{Block, Shelf, Tag};
 
 use super::entries::{Entries, value};
 use super::typed::{self, NumberFormat};
 use crate::remarks::{self, IgnoredLines, is_among, names_withdrawal};
 use crate::rows::{self, SEPARATORS, cells, column_name, word};
-use crate::table::note;
-use crate::values::{Type, tag};
 
 /// How many lines are searched for the header row.
 const HEAD_WITHIN: usize = 20;
@@ -307,8 +307,8 @@ fn count(first: &str, count: &str, last: &str, reading: NumberFormat<'_>) -> Res
 
 #[cfg(test)]
 mod tests {
-    use super::super::entries::Entry;
     use super::*;
+    use crate::numbers::entries::Entry;
 
     fn parse(text: &str) -> Result<Vec<Block>> {
         let shelf = Shelf { pool: "de".into(), ..Shelf::default() };

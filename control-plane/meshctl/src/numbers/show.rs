@@ -1,15 +1,15 @@
 //! Numbers, blocks, pools and reservations as tables and JSON show them.
 
-use anyhow::Result;
-use proto::control::list_pools_response::Pool;
-use proto::control::{Block, Number, Reservation, Tag};
-use serde::Serialize;
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-use crate::docs::{self, CandidateDoc};
-use crate::table::{Layout, Printer, or_dash};
-use crate::values::{State, Type, moment, tags};
+use anyhow::Result;
+use meshctl_client::documents::{self, CandidateDoc};
+use meshctl_client::table::{Layout, Printer, or_dash};
+use meshctl_client::values::{State, Type, moment, tag_map, tags};
+use proto::control::list_pools_response::Pool;
+use proto::control::{Block, Number, Reservation};
+use serde::Serialize;
+use serde_json::{Value, json};
 
 #[derive(Serialize, Debug, Clone, PartialEq, Eq)]
 pub(super) struct NumberDoc {
@@ -42,11 +42,6 @@ pub(super) struct NumberDoc {
     #[serde(skip_serializing_if = "String::is_empty")]
     emergency_address_id: String,
     etag: String,
-}
-
-/// Tags as an object.
-pub(crate) fn tag_map(tags: Vec<Tag>) -> BTreeMap<String, String> {
-    tags.into_iter().map(|tag| (tag.key, tag.value)).collect()
 }
 
 impl From<Number> for NumberDoc {
@@ -96,7 +91,7 @@ fn row(number: &Number) -> Vec<String> {
         or_dash(country.join(" ")),
         Type::word(number.r#type).into(),
         moment(number.until_ms.max(number.quarantine_until_ms)),
-        or_dash(docs::describe(&candidates)),
+        or_dash(documents::describe(&candidates)),
         or_dash(tags(&number.tags)),
     ]
 }

@@ -17,16 +17,15 @@ use anyhow::{Context, Error, Result};
 use clap::{Args, Subcommand};
 use encoding_rs::Encoding;
 use mesh_workbook::SheetOptions;
+use meshctl_client::mesh::Mesh;
+use meshctl_client::table::Printer;
+use meshctl_client::text;
+use meshctl_client::values::{Read, moment};
+use meshctl_client::write::{Write, options};
 use proto::control::routing_client::RoutingClient;
 use proto::control::{DeletePricesRequest, ListPricesRequest, PriceList, PutPricesRequest};
 use proto::prices::{Amount, Rate};
 use serde_json::{Value, json};
-
-use crate::cli::{Read, Write};
-use crate::connect::{Mesh, options};
-use crate::table::Printer;
-use crate::text;
-use crate::values::moment;
 
 #[derive(Subcommand)]
 pub(crate) enum Prices {

@@ -6,6 +6,8 @@ use anyhow::{Context, Error, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use csv::StringRecord;
 use mesh_numbers::is_digits;
+use meshctl_client::table::note;
+use meshctl_client::text::Table;
 use proto::control::{PriceList, RateTerms};
 use proto::hours::time_zone;
 use proto::prices::{Amount, INCREMENT_SECONDS_MAX, LIST_BYTES_MAX, Prefix, Rate};
@@ -20,8 +22,6 @@ use super::status::{Status, StatusMapping};
 use super::survey::Survey;
 use crate::remarks::{IgnoredLines, names_cents};
 use crate::rows::{self, RowErrors};
-use crate::table::note;
-use crate::text::Table;
 
 /// Decks write 2099-12-31, or a later date, for a rate without an end.
 const NEVER_MS: u64 = 4_102_358_400_000;

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 use csv::StringRecord;
+use meshctl_client::table::note;
 use proto::prices::Prefix;
 
 use super::cells;
 use super::head::{Column, HeaderRow};
 use crate::rows;
-use crate::table::note;
 
 /// How often a full deck may name each prefix. Origin-based decks repeat their prefixes.
 const REPEATS_MAX: usize = 10;

@@ -1,13 +1,13 @@
 //! Price lists in the forms that carriers send.
 
 use clap::Parser;
+use meshctl_client::text::{self, Table};
+use meshctl_client::values::moment;
 use proto::prices::{Amount, Rate};
 
 use super::head::HeaderRow;
 use super::sheet::{ParseOptions, read};
 use super::survey::Survey;
-use crate::text::{self, Table};
-use crate::values::moment;
 use crate::workbook_tests::{sheet, workbook};
 
 #[derive(Parser)]

@@ -4,13 +4,12 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 use clap::Args;
+use meshctl_client::mesh::Mesh;
+use meshctl_client::table::Printer;
 use proto::call::SipHeader;
 use proto::control::HeaderOptions;
 use proto::profile::headers::{Outgoing, apply_in, apply_out, check};
 use serde_json::json;
-
-use crate::connect::Mesh;
-use crate::table::Printer;
 
 /// Compact header names. A POP expands them before it applies rules.
 const COMPACT: [(&str, &str); 6] = [
@@ -44,7 +43,7 @@ pub(crate) struct TryHeaders {
 }
 
 pub(super) async fn run(trial: &TryHeaders, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let bytes = crate::text::read_bytes(&trial.file)?;
+    let bytes = meshctl_client::text::read_bytes(&trial.file)?;
     let mut headers = read(&String::from_utf8_lossy(&bytes))?;
     let mut rows = Vec::new();
     let mut passed = Vec::new();
@@ -69,7 +68,7 @@ pub(super) async fn run(trial: &TryHeaders, mesh: &Mesh, printer: &Printer) -> R
 }
 
 async fn rules(id: &str, trial: &TryHeaders, mesh: &Mesh) -> Result<HeaderOptions> {
-    let profile = super::fetch(id, mesh).await?.profile;
+    let profile = meshctl_client::trunks::fetch(id, mesh).await?.profile;
     let mut options = profile.and_then(|profile| profile.headers).unwrap_or_default();
     options.rules.extend_from_slice(&trial.rule);
     check(&options)?;

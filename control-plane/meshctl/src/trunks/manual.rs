@@ -2,12 +2,11 @@
 
 use anyhow::{Result, ensure};
 use clap::builder::PossibleValuesParser;
+use meshctl_client::table::Printer;
 use proto::control::Trunk;
 use proto::profile::named::{self, NamedProfile};
 use proto::profile::settings::{self, Setting, Slot};
 use serde::Serialize;
-
-use crate::table::Printer;
 
 /// Returns the values that `--like` accepts.
 pub(crate) fn profile_names() -> PossibleValuesParser {

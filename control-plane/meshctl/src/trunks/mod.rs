@@ -1,55 +1,47 @@
 //! `meshctl trunks`
 
+pub(crate) mod args;
 #[cfg(test)]
 mod examples;
-pub(crate) mod failover;
+mod get;
 mod headers;
-mod like;
 mod manual;
-mod profile;
-pub(crate) mod proof;
 mod set;
-pub(crate) mod stats;
+mod stats;
+pub(crate) mod test_call;
+pub(crate) mod trace;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
-use control_core::state::hide_passwords;
 pub(crate) use headers::TryHeaders;
 pub(crate) use manual::{explain, profile_names};
-pub(crate) use profile::ProfileDoc;
-use proto::control::review_request::Subject;
+use meshctl_client::documents::{self, AuthDoc, TrunkDoc};
+use meshctl_client::mesh::{Mesh, PAGE};
+use meshctl_client::review;
+use meshctl_client::table::{Layout, Printer, or_dash};
+use meshctl_client::trunks::{self, StoredTrunk, fetch};
+use meshctl_client::values::{Pages, Read};
+use meshctl_client::write::{Write, options};
 use proto::control::routing_client::RoutingClient;
-use proto::control::{
-    DeleteTrunkRequest, ListRequest, ReadConsistency, Trunk, UpdateTrunkRequest, Warning,
-    WriteOptions, WriteResponse,
-};
+use proto::control::{DeleteTrunkRequest, Trunk};
 use serde_json::json;
-pub(crate) use set::{SetTrunk, apply, normalize};
-use tonic::Code;
+pub(crate) use set::SetTrunk;
 
-use crate::cli::{Pages, PutTrunk, Read, Srtp, Transport, Trunks, Write};
-use crate::connect::{LIST_BYTES_MAX, Mesh, options};
-use crate::docs::{self, AuthDoc, TrunkDoc};
-use crate::refusal::Refusal;
-use crate::table::{Layout, Printer, or_dash};
-use crate::{review, trunk_test};
-
-/// Entries per page.
-const PAGE: u32 = 1_000;
+use self::args::{PutTrunk, Srtp, Transport, Trunks};
 
 pub(crate) async fn run(command: Trunks, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
     match command {
         Trunks::List { pages, read } => list(pages, read, mesh, printer).await?,
         Trunks::Put(put) => store(&put, mesh, printer).await?,
-        Trunks::Get { id } => profile::show(fetch(&id, mesh).await?, printer)?,
+        Trunks::Get { id } => get::show(fetch(&id, mesh).await?, printer)?,
         Trunks::Show { id, since } => stats::show(&id, since, mesh, printer).await?,
         Trunks::Unknown { limit } => stats::list_unknown(limit, mesh, printer).await?,
         Trunks::Set(change) => set::run(&change, mesh, printer).await?,
         Trunks::Options { word } => explain(word.as_deref(), printer)?,
-        Trunks::Trace { id, options } => crate::trace::run(id, options, mesh, printer).await?,
+        Trunks::Trace { id, options } => trace::run(id, options, mesh, printer).await?,
         Trunks::Headers(trial) => headers::run(&trial, mesh, printer).await?,
-        Trunks::Test(test) => return trunk_test::run(test, mesh, printer).await,
+        Trunks::Test(test) => return test_call::run(test, mesh, printer).await,
         Trunks::Delete { id, write } => delete("trunk", &id, &write, mesh, printer).await?,
     }
     Ok(ExitCode::SUCCESS)
@@ -57,41 +49,11 @@ pub(crate) async fn run(command: Trunks, mesh: &Mesh, printer: &Printer) -> Resu
 
 async fn list(pages: Pages, read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let fetch = async |page_size: u32, page_token: String| {
-        let request = ListRequest { read: read.options(), page_size, page_token, ..<_>::default() };
-        let ask = async |channel, request| {
-            let client = RoutingClient::new(channel);
-            client.max_decoding_message_size(LIST_BYTES_MAX).list_trunks(request).await
-        };
-        let answer = mesh.call(request, ask).await?;
-        anyhow::Ok((
-            answer.trunks.into_iter().map(TrunkDoc::from).collect::<Vec<_>>(),
-            answer.next_page_token,
-        ))
+        let (page, next) = trunks::fetch_page(page_size, page_token, read, mesh).await?;
+        anyhow::Ok((page.into_iter().map(TrunkDoc::from).collect::<Vec<_>>(), next))
     };
     let head = ["TRUNK", "POPS", "TO", "SOURCES", "CODECS", "SRTP", "MEDIA", "AUTH", "MAX CALLS"];
     printer.paged(pages, PAGE, Layout { head: &head, row, document: TrunkDoc::clone }, fetch).await
-}
-
-/// One trunk, without its passwords.
-pub(crate) async fn fetch(id: &str, mesh: &Mesh) -> Result<Trunk> {
-    fetch_with(id, ReadConsistency::Linearizable, mesh).await
-}
-
-pub(crate) async fn fetch_with(id: &str, read: ReadConsistency, mesh: &Mesh) -> Result<Trunk> {
-    // A page begins after its token, and this one sorts between the id and all ids before it.
-    let mut page_token = id.to_owned();
-    let before = page_token.pop().and_then(|last| char::from_u32(u32::from(last).checked_sub(1)?));
-    page_token.extend(before.into_iter().chain(['~']));
-    let request =
-        ListRequest { page_size: 1, page_token, consistency: read.into(), ..<_>::default() };
-    let ask = async |channel, request| RoutingClient::new(channel).list_trunks(request).await;
-    let found = mesh.call(request, ask).await?.trunks.pop().filter(|trunk| trunk.trunk_id == id);
-    let mut trunk = found.ok_or_else(|| {
-        let message = format!("there is no trunk {id}");
-        Refusal::local(Code::NotFound, "NOT_FOUND", message, "see `meshctl trunks list`")
-    })?;
-    hide_passwords(&mut trunk);
-    Ok(trunk)
 }
 
 fn row(trunk: &TrunkDoc) -> Vec<String> {
@@ -128,61 +90,22 @@ fn row(trunk: &TrunkDoc) -> Vec<String> {
 
 async fn store(put: &PutTrunk, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let docs: Vec<TrunkDoc> = match &put.file {
-        Some(path) => docs::read_all(path, &put.write)?,
+        Some(path) => documents::read_all(path, &put.write)?,
         None => vec![from_flags(put)?],
     };
     for trunk in docs.into_iter().map(Trunk::try_from).collect::<Result<Vec<_>, _>>()? {
-        store_one(trunk, put, mesh, printer).await?;
+        report(trunks::put(trunk, put.like.is_some(), &put.set, &put.write, mesh).await?, printer)?;
     }
     Ok(())
 }
 
-async fn store_one(mut trunk: Trunk, put: &PutTrunk, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let unset = match put.like {
-        None => Vec::new(),
-        Some(_) => like::fit_to_mesh(&mut trunk, mesh).await,
-    };
-    apply(&mut trunk, &normalize(&put.set)?)?;
-    if trunk.names_site() {
-        trunk.expand_sites(&crate::sites::fetch_pops(mesh).await?)?;
-    }
-    // An empty profile removes the stored one.
-    trunk.profile.get_or_insert_default();
-    let mut warnings = review::warnings(Subject::Trunk(trunk.clone()), mesh).await?;
-    warnings.extend(warn_of_transit(&trunk).into_iter().chain(unset));
-    let answer = update(options(&put.write), trunk.clone(), None, mesh).await?;
-    report(trunk, answer, warnings, printer)
-}
-
-fn warn_of_transit(trunk: &Trunk) -> Option<Warning> {
-    let id = &trunk.trunk_id;
-    proto::profile::has_transit_by_default(trunk).then(|| Warning {
-        field: "routing.may_call".into(),
-        message: format!("without --may-call, trunk {id} may use every route at your expense"),
-        fix: format!("meshctl trunks set {id} may-call=own for a carrier, or =any for your PBX"),
-    })
-}
-
-/// Writes a trunk. With `previous`, it does so only if that is what is stored.
-pub(crate) async fn update(
-    options: Option<WriteOptions>,
-    trunk: Trunk,
-    previous: Option<Trunk>,
-    mesh: &Mesh,
-) -> Result<WriteResponse> {
-    let ask = async |channel, request| RoutingClient::new(channel).update_trunk(request).await;
-    mesh.call(UpdateTrunkRequest { options, trunk: Some(trunk), previous }, ask).await
-}
-
-fn report(
-    trunk: Trunk,
-    answer: WriteResponse,
-    warnings: Vec<Warning>,
-    printer: &Printer,
-) -> Result<()> {
+fn report(stored: StoredTrunk, printer: &Printer) -> Result<()> {
+    let StoredTrunk { trunk, revision, warnings } = stored;
     let doc = TrunkDoc::from(trunk);
-    let revision = answer.header.unwrap_or_default().revision;
-    let sentence = format!("trunk {} stored at revision {revision}", doc.id);
+    let sentence = match revision {
+        Some(revision) => format!("trunk {} stored at revision {revision}", doc.id),
+        None => format!("trunk {} is so already", doc.id),
+    };
     let warnings = review::print_warnings(warnings, printer);
     printer.done(&json!({ "trunk": doc, "revision": revision, "warnings": warnings }), &sentence)
 }

@@ -1,90 +1,16 @@
-//! `meshctl trunks show` and `trunks unknown`: a trunk's statistics per POP, and sources that match no trunk.
-
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
+//! `meshctl trunks show` and `trunks unknown`
 
 use anyhow::Result;
+use meshctl_client::mesh::Mesh;
+use meshctl_client::survey::{Answers, gather};
+use meshctl_client::table::{Printer, table};
+use meshctl_views::trunk_stats::{Source, TrunkStats, in_use, rank};
 use proto::control::pop_question::About;
-use proto::control::{SourcesQuestion, Trunk, TrunkQuestion};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use proto::control::{SourcesQuestion, TrunkQuestion};
 use serde_json::json;
 
-use crate::connect::Mesh;
-use crate::survey::{Answers, gather};
-use crate::table::{Printer, or_dash, table};
-
-type Counts = BTreeMap<String, u64>;
-
-#[derive(Serialize, Deserialize, JsonSchema)]
-pub(crate) struct TrunkStats {
-    pop: String,
-    /// The period that the statistics cover.
-    seconds: u32,
-    health: OptionsHealth,
-    registration: Option<OptionsHealth>,
-    directions: Vec<DirectionStats>,
-}
-
-#[derive(Serialize, Deserialize, JsonSchema)]
-struct OptionsHealth {
-    state: String,
-    finding: String,
-}
-
-#[derive(Serialize, Deserialize, JsonSchema)]
-struct DirectionStats {
-    /// `in` or `out`.
-    direction: String,
-    calls: u64,
-    outcomes: Counts,
-    statuses: Counts,
-    causes: Counts,
-    post_dial_delay_p50_seconds: Option<f64>,
-    post_dial_delay_p95_seconds: Option<f64>,
-}
-
-impl DirectionStats {
-    fn to_row(&self, pop: &str) -> Vec<String> {
-        let attempts: u64 = self.outcomes.values().sum();
-        let ratio = (100 * self.outcomes.get("answered").unwrap_or(&0)).checked_div(attempts);
-        let delay =
-            |seconds: Option<f64>| seconds.map_or("-".into(), |seconds| format!("{seconds:.2} s"));
-        vec![
-            pop.to_owned(),
-            self.direction.clone(),
-            self.calls.to_string(),
-            attempts.to_string(),
-            ratio.map_or("-".into(), |percent| format!("{percent} %")),
-            delay(self.post_dial_delay_p50_seconds),
-            delay(self.post_dial_delay_p95_seconds),
-            commonest(&self.statuses),
-            commonest(&self.causes),
-        ]
-    }
-}
-
-fn commonest(counts: &Counts) -> String {
-    let mut counts: Vec<_> = counts.iter().collect();
-    counts.sort_by_key(|(_, count)| Reverse(**count));
-    let words = counts.iter().take(5).map(|(what, count)| format!("{what}:{count}"));
-    or_dash(words.collect::<Vec<_>>().join(" "))
-}
-
-/// Returns the statistics of the POPs that serve the trunk or have had calls on it.
-pub(crate) fn in_use(trunk: &Trunk, replies: Vec<(String, TrunkStats)>) -> Vec<TrunkStats> {
-    let is_used = |stats: &DirectionStats| stats.calls > 0 || !stats.causes.is_empty();
-    let mut pops: Vec<_> = replies.into_iter().map(|(_, figures)| figures).collect();
-    pops.retain(|at| {
-        trunk.pop_ids.contains(&at.pop)
-            || at.registration.is_some()
-            || at.directions.iter().any(is_used)
-    });
-    pops
-}
-
 pub(super) async fn show(id: &str, since_ms: u64, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let trunk = super::fetch(id, mesh).await?;
+    let trunk = meshctl_client::trunks::fetch(id, mesh).await?;
     let seconds = u32::try_from(since_ms / 1_000).unwrap_or(u32::MAX);
     let about = About::Trunk(TrunkQuestion { trunk_id: id.to_owned(), seconds });
     let Answers::<TrunkStats> { replies, missing } = gather(mesh, &about).await?;
@@ -117,31 +43,6 @@ pub(super) async fn show(id: &str, since_ms: u64, mesh: &Mesh, printer: &Printer
     ];
     let document = json!({ "trunk": id, "max_calls": limit, "pops": pops, "missing": missing });
     printer.done(&document, format!("{text}\n{}", table(&head, &rows)).trim())
-}
-
-#[derive(Serialize, Deserialize, JsonSchema)]
-pub(crate) struct Source {
-    #[serde(default)]
-    pop: String,
-    address: String,
-    transport: String,
-    count: u64,
-    invites: u64,
-    last: String,
-    nearest_trunk: Option<String>,
-    nearest_source: Option<String>,
-}
-
-/// Returns the newest sources, those close to a trunk first.
-pub(crate) fn rank(replies: Vec<(String, Vec<Source>)>, limit: usize) -> Vec<Source> {
-    let mut sources = Vec::new();
-    for (pop, reported) in replies {
-        sources.extend(reported.into_iter().map(|source| Source { pop: pop.clone(), ..source }));
-    }
-    // Scanners must not hide a carrier's new address.
-    sources.sort_by_key(|source| Reverse((source.nearest_trunk.is_some(), source.last.clone())));
-    sources.truncate(limit);
-    sources
 }
 
 pub(super) async fn list_unknown(limit: usize, mesh: &Mesh, printer: &Printer) -> Result<()> {

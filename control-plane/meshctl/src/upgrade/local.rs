@@ -6,13 +6,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use meshctl_client::mesh::Mesh;
+use meshctl_client::table::note;
+use meshctl_host::config::{Host, Layout, Role, Settings};
+use meshctl_host::recovery;
+use meshctl_host::up::{addresses, running};
 
 use super::{Node, Step};
-use crate::connect::Mesh;
-use crate::host::{Host, Layout, Role, Settings};
-use crate::recovery;
-use crate::table::note;
-use crate::up::{addresses, running};
 
 /// How many backups are kept on the host itself if there is no daily target.
 const BACKUPS_KEPT: &str = "2";
@@ -94,7 +94,7 @@ fn is_same_upgrade(host: &Host, record: &Path, version: &str) -> Option<bool> {
     let is_recent = found.modified().ok()?.elapsed().ok()? < BACKUP_AGE_MAX;
     Some(
         is_recent
-            && crate::text::read(record).ok()?.trim() == version
+            && meshctl_client::text::read(record).ok()?.trim() == version
             && host.services().all(is_older),
     )
 }

@@ -12,18 +12,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
+use meshctl_client::mesh::Mesh;
+use meshctl_client::table::{Printer, note};
+use meshctl_client::values::{counted, duration_ms};
+use meshctl_client::versions::{OLDEST_PEER, list_too_old};
+use meshctl_client::{status, survey};
+use meshctl_host::config::{self, Host};
+use meshctl_host::up::running;
 use proto::control::list_pops_response::Entry;
 use proto::site::PREFIX;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::connect::Mesh;
-use crate::host::{self, Host};
-use crate::table::{Printer, note};
-use crate::up::running;
-use crate::values::{counted, duration_ms};
-use crate::versions::{OLDEST_PEER, list_too_old};
-use crate::{pops, status, survey};
+use crate::pops;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -89,7 +90,7 @@ struct Node {
     /// Its host is one of `meshctl up`, like this one.
     has_proxy: bool,
     /// Its service, if it runs on this host of `meshctl up`.
-    local: Option<host::Role>,
+    local: Option<config::Role>,
     /// Another build was installed here since it started.
     is_replaced: bool,
 }
@@ -107,7 +108,7 @@ struct Step {
     command: String,
     /// The service of this host that is restarted instead of running the command.
     #[serde(skip)]
-    local: Option<host::Role>,
+    local: Option<config::Role>,
 }
 
 pub(crate) async fn run(order: &Upgrade, mesh: &Mesh, printer: &Printer) -> Result<()> {
@@ -188,7 +189,7 @@ impl Upgrade {
                 "{name:?} advertises {word:?}, which is not a host name: --skip it"
             );
         }
-        let member = node.member.map(|number| host::Role::Member(number).unit());
+        let member = node.member.map(|number| config::Role::Member(number).unit());
         let units = match node.role {
             Role::Follower | Role::Leader => "control-signer control-plane",
             Role::Pop if node.has_proxy => "pop-node voxmesh-gateway voxmesh-proxy voxmesh-desk",
@@ -377,7 +378,8 @@ async fn fetch_nodes(mesh: &Mesh) -> Result<Vec<Node>> {
     let members = survey::members(mesh).await?;
     let pops = || members.pops.iter().flat_map(|entry| &entry.pop);
     for entry in &members.pops {
-        let first = entry.pop.as_ref().and_then(|pop| crate::hosts::first_member(pop, pops()));
+        let first =
+            entry.pop.as_ref().and_then(|pop| meshctl_client::sites::first_member(pop, pops()));
         all.push(Node { member: first.map(|(_, number)| number), ..pop_node(entry.clone()) });
     }
     for app in members.app_nodes.into_iter().map(pop_node) {

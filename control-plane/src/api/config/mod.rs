@@ -24,7 +24,7 @@ use self::rights::Rights;
 use super::read::{Freshness, first_page, given, page};
 use super::routing::{self, review};
 use super::{Answer, Api, Failure, answer, compliance, objects};
-use crate::driver::wall_ms;
+use crate::clock::wall_ms;
 
 /// Longer than a write can be under way, with room for the clocks of two nodes to differ.
 pub(super) const REQUEST_LIFE_MS: u64 = 3_600_000;

@@ -13,7 +13,7 @@ use proto::numbering;
 
 use super::super::read::{Freshness, Reads, given, page, paged};
 use super::super::{Api, Failure, shelves};
-use crate::driver::wall_ms;
+use crate::clock::wall_ms;
 
 /// A page has this many numbers and blocks unless the caller asks otherwise.
 const PAGE: u32 = 1_000;

@@ -25,7 +25,7 @@ use super::config::{REQUEST_LIFE_MS, with_subject};
 use super::read::Freshness;
 use super::{Answer, Api, Failure, answer, authorise, gate};
 use crate::access::{self, Gate};
-use crate::driver::wall_ms;
+use crate::clock::wall_ms;
 
 const FREE_NUMBERS_MAX: u32 = 100;
 const CHANGES_MAX: usize = 64;

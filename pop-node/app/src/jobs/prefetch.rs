@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use app_core::job::{Fault, Reason};
-use pop_shell::facts::failures::{self, Activity, Attempt};
+use pop_shell::failures::{self, Activity, Attempt};
 use pop_shell::telemetry::APP_MENU_FILES;
 use tokio::task::{AbortHandle, spawn_blocking};
 use tokio::time::Instant;

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use mesh_host::diagnosis::host::upload_fix;
 use mesh_storage::recordings::{self, Store};
 use pop_shell::backoff::Backoff;
-use pop_shell::facts::failures::{self, Activity};
+use pop_shell::failures::{self, Activity};
 use pop_shell::telemetry::{RECORDING_FAILURES, RECORDING_PENDING, RECORDING_STORED};
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, timeout};

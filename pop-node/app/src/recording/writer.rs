@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use app_core::recording::Piece;
-use pop_shell::facts::failures::{self, Activity};
+use pop_shell::failures::{self, Activity};
 use pop_shell::telemetry::{RECORDING_GAPS, RECORDINGS};
 use proto::id::PopId;
 use proto::recording::{Cause, Mark, RecordingId};

@@ -12,7 +12,8 @@ use proto::time::Instant;
 use super::exposition::Exposition;
 use super::paths::PathFigure;
 use super::seconds;
-use crate::facts::{failed_logins, failures, last_crash_unix_s};
+use crate::facts::{failed_logins, last_crash_unix_s};
+use crate::failures;
 use crate::telemetry::{self as t, Metric};
 
 /// No trunk can have this name.

@@ -22,7 +22,8 @@ use pop_core::pop::InheritedAddresses;
 use pop_sip::sip::Transport;
 
 use crate::config::{Config, SipListen, advertised_address};
-use crate::facts::host::{self, Ticks};
+use crate::cpu::Ticks;
+use crate::facts::host::{self};
 use crate::media::kernel::{self, Unavailable};
 use crate::outbox;
 use crate::sip_tls::{CertificateError, Certificates};

@@ -5,7 +5,6 @@
 
 mod calls;
 mod crashes;
-pub mod failures;
 pub(crate) mod host;
 mod routes;
 
@@ -32,13 +31,14 @@ use tokio::time::MissedTickBehavior;
 pub(crate) use self::calls::{describe_login, failed_logins};
 pub use self::crashes::RunMarker;
 pub(crate) use self::crashes::last_crash_unix_s;
-use self::host::Ticks;
 use crate::admin::Page;
 use crate::admin::ask::{DOCUMENT_BYTES_MAX, inspect};
 use crate::callers::Callers;
 use crate::clock::unix_ms;
 use crate::config::Config;
+use crate::cpu::Ticks;
 use crate::drops::Reason;
+use crate::failures;
 use crate::media::kernel::Unavailable;
 use crate::sip_tls::Certificates;
 

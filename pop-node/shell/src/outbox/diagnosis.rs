@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::Settings;
 use super::sink::{Target, describe};
-use crate::facts::failures::{self, Activity};
+use crate::failures::{self, Activity};
 
 /// A queue is backed up at this size, or at half of its limit if that is less.
 const BACKLOG_BYTES: u64 = 100_000_000;

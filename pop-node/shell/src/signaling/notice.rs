@@ -5,7 +5,7 @@ use pop_core::pop::Notice;
 use pop_core::route::Demotion;
 use proto::id::TrunkId;
 
-use crate::facts::failures::{Activity, Attempt, note_failure};
+use crate::failures::{Activity, Attempt, note_failure};
 
 pub(super) fn log(notice: Notice) {
     match notice {

@@ -8,7 +8,7 @@ use chaos::lab::{AppSite, Topology, bin_dir};
 use chaos::peers::browser::{
     BrowserOptions, CallState, Engine, Hearing, Library, Page, Phone, PhoneOptions,
 };
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use chaos::wan::Profile;
 use serde_json::{Value, json};
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use chaos::lab::Mesh;
 use chaos::lab::provision::{Client, RETRY_TIMEOUT};
+use chaos::wait::eventually;
 use futures_util::future::try_join_all;
 use proto::control::pops_client::PopsClient;
 use proto::control::{
@@ -19,7 +20,6 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::transport::Channel;
 
 use super::script::{LEGS, POPS, Script};
-use crate::peers::eventually;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// Nothing is sent to the addresses of POPs and carriers.

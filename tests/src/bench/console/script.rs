@@ -8,6 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::{Context, Result, bail};
 use chaos::endpoint::{Agent, Config, Dial};
 use chaos::lab::SIP_PORT;
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use proto::control::pop_question::About;
 use proto::control::pops_client::PopsClient;
@@ -18,7 +19,6 @@ use proto::control::{
 use serde_json::{Map, Value, json};
 
 use super::fleet::pop_id;
-use crate::peers::eventually;
 use crate::scene::{FRA, IAD, SOON, Scene};
 
 pub(super) const POPS: usize = 200;

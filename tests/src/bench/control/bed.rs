@@ -9,8 +9,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use chaos::lab::pki::{Authority, Files};
-use chaos::lab::process::{Process, ProcessSpec};
+use chaos::pki::{Authority, Files};
+use chaos::process::{Process, ProcessSpec};
 use proto::identity::{Identity, Kind};
 use tempfile::TempDir;
 use tonic::transport::{Channel, Endpoint};

@@ -9,7 +9,7 @@ use std::future::Future;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use chaos::lab::process::Signal;
+use chaos::process::Signal;
 use chaos::wan::{Net, Profile};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;

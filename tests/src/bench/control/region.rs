@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use chaos::lab::process::Signal;
+use chaos::process::Signal;
 use chaos::wan::{Net, Profile};
 use tokio::task::JoinSet;
 

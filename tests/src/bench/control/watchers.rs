@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use chaos::lab::process::Signal;
+use chaos::process::Signal;
 use tokio::task::JoinSet;
 
 use super::super::{Figure, Table, Target, percentile};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use chaos::endpoint::centre::Client;
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 

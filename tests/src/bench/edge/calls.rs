@@ -6,15 +6,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use chaos::lab::{Node, SIP_PORT, bin_dir};
+use chaos::wait::eventually;
 use proto::control::{Transport, Trunk};
 
 use super::{PEER, POP, TIMEOUT, cpu_time, figure, isolate, pop, start_mesh};
 use crate::bench::Target::{AtLeast, AtMost, Informational};
 use crate::bench::{Table, percentile};
+use crate::peers::asterisk;
 use crate::peers::config::Values;
 use crate::peers::kamailio::Kamailio;
 use crate::peers::sipp::Sipp;
-use crate::peers::{asterisk, eventually};
 use crate::scene::{FRA, Scene};
 
 const CARRIER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 1, 0, 100));

@@ -9,8 +9,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use chaos::lab::process::Process;
 use chaos::lab::{Mesh, Node, Topology};
+use chaos::process::Process;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::media::cpu;

@@ -128,7 +128,7 @@ impl Calls {
             .iter()
             .filter(|site| site.id == "fra1" || (peers > 0 && site.region == "us"))
             .filter_map(|site| scene.mesh.process(&Node::pop(&site.id)))
-            .map(chaos::lab::process::Process::pid)
+            .map(chaos::process::Process::pid)
             .collect();
         pids.iter().for_each(|pid| cpu::isolate(*pid));
         let here = scene.carrier("fra1")?;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use chaos::lab::process::Process;
+use chaos::process::Process;
 
 use super::super::sip;
 use super::cpu;

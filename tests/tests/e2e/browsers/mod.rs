@@ -13,10 +13,11 @@ use chaos::lab::{Mesh, Node, Site, Topology, bin_dir};
 use chaos::peers::browser::{
     Browser, BrowserOptions, CallState, Engine, Library, Page, Phone, PhoneOptions,
 };
+use chaos::wait::eventually;
 use proto::control::{Route, RouteCandidate};
 use serde_json::{Value, json};
 use tests::peers::baresip::{self, Baresip};
-use tests::peers::{eventually, tone};
+use tests::peers::tone;
 use tests::scene::{IAD, Scene};
 
 use crate::machine::TIMEOUT;

@@ -1,8 +1,8 @@
 //! Browsers in an office behind a router with NAT. The POPs have the addresses of the guide.
 
 use anyhow::{Context, Result, ensure};
-use chaos::lab::process::{Process, start_in};
 use chaos::peers::browser::{CallState, Engine, Library};
+use chaos::process::{Process, start_in};
 use serde_json::json;
 use tests::scene::IAD;
 

@@ -9,9 +9,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use chaos::endpoint::{Agent, Config, Dial, End, Report};
 use chaos::lab::{Mesh, Node, Topology, bin_dir};
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use serde_json::Value;
-use tests::peers::eventually;
 use tests::scene::Scene;
 
 const TIMEOUT: Duration = Duration::from_secs(40);

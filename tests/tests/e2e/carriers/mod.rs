@@ -9,12 +9,13 @@ use anyhow::{Context, Result, ensure};
 use chaos::endpoint::tones::TonePhone;
 use chaos::endpoint::{self, Agent, Bye, Config, Dial, End};
 use chaos::lab::{Mesh, Node, SIP_PORT, Topology, bin_dir};
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use serde_json::Value;
 use tests::peers::asterisk::Pbx;
 use tests::peers::config::Values;
 use tests::peers::kamailio::Kamailio;
-use tests::peers::{eventually, rtpengine};
+use tests::peers::rtpengine;
 use tests::scene::{SOON, Scene};
 
 use crate::interop::beside;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use chaos::demo::{Console, Sandbox};
 use chaos::lab::{Mesh, Topology, admin, bin_dir};
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use chaos::wan::Profile;
 use serde_json::{Value, json};
 use tests::console::{save_screenshots, shows};

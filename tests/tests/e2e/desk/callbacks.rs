@@ -9,7 +9,7 @@ use chaos::endpoint::{Agent, Config, Dial, Reply, Report, now};
 use chaos::lab::Mesh;
 use chaos::lab::browsers::Tenant;
 use chaos::lab::desk::Desk;
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use proto::time::Instant;
 use serde_json::{Value, json};

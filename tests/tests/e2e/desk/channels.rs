@@ -148,8 +148,8 @@ async fn answer_the_mail(page: &Page, mail: &MailServer, desk: &mut Desk) -> Res
 
 mod conformance {
     use anyhow::ensure;
-    use chaos::lab::process::start_in;
-    use chaos::peers::eventually;
+    use chaos::process::start_in;
+    use chaos::wait::eventually;
     use tests::desk::{Api, TIMEOUT, init_alone, tool};
 
     #[test]

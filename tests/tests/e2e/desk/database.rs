@@ -1,13 +1,14 @@
 //! Failovers of PostgreSQL behind one address, as managed services make them.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicU16, AtomicU64};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use chaos::lab::admin;
-use chaos::peers::eventually;
 use chaos::peers::postgres::Postgres;
+use chaos::wait::eventually;
 use serde_json::json;
 use tests::desk::{Api, TIMEOUT, init_alone};
 use tests::scene::sum;

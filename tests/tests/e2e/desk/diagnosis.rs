@@ -5,10 +5,10 @@ use std::os::unix::fs::{PermissionsExt as _, chown};
 
 use anyhow::{Context, Result, ensure};
 use chaos::lab::desk::Desk;
-use chaos::lab::pki::Authority;
-use chaos::lab::process::start_in;
 use chaos::lab::{Mesh, Node, Topology, bin_dir};
-use chaos::peers::eventually;
+use chaos::pki::Authority;
+use chaos::process::start_in;
+use chaos::wait::eventually;
 use proto::identity::{Identity, Kind};
 use tests::desk::{CUSTOMER, Callers, HOTLINE, TIMEOUT, init, init_alone};
 use tests::scene::Scene;

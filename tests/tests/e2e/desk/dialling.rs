@@ -5,7 +5,7 @@ use chaos::endpoint::{Agent, Config, Reply};
 use chaos::lab::Mesh;
 use chaos::lab::desk::Desk;
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use serde_json::json;
 use tests::console::{go, shows};
 use tests::desk::{Api, HOTLINE, TIMEOUT, start_mesh};

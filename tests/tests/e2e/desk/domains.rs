@@ -5,7 +5,7 @@ use chaos::endpoint::centre::Client;
 use chaos::lab::browsers::Tenant;
 use chaos::lab::desk::Desk;
 use chaos::lab::{Mesh, admin};
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use serde_json::{Value, json};
 use tests::desk::{Api, CUSTOMER, Callers, HOTLINE, TIMEOUT, start_mesh};
 use tests::scene::{SIN, sum};

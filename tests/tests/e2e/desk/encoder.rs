@@ -1,8 +1,8 @@
 //! desk's built-in encoder with real models, against sentence-transformers.
 
 use anyhow::{Context as _, Result, ensure};
-use chaos::lab::process::start_in;
-use chaos::peers::eventually;
+use chaos::process::start_in;
+use chaos::wait::eventually;
 use desk_encoder::{Encoder, Folder};
 use serde_json::{Value, json};
 use tests::desk::encoder::{MODEL, start_reference, wait_for_vectors};

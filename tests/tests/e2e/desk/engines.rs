@@ -5,8 +5,8 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use chaos::lab::admin;
-use chaos::lab::process::{Process, start_in};
-use chaos::peers::eventually;
+use chaos::process::{Process, start_in};
+use chaos::wait::eventually;
 use serde_json::{Value, json};
 use tests::desk::{Api, CHAT_SECRET, TIMEOUT, init_alone, tool, write_in_chat};
 

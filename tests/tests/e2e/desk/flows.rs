@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result, ensure};
 use chaos::lab::desk::Desk;
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use serde_json::json;
 use tests::desk::{Api, TIMEOUT, init_alone, serve_http, tool};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};

@@ -7,7 +7,7 @@ use chaos::endpoint::centre::Client;
 use chaos::lab::browsers::Tenant;
 use chaos::lab::desk::Desk;
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use serde_json::json;
 use tests::console::{go, has_loaded, shows};
 use tests::desk::mail::MailServer;

@@ -55,7 +55,7 @@ async fn wait_for_counts(api: &Api, total: u64) -> Result<Vec<u64>> {
 
 async fn await_delivery(mail: &MailServer, count: usize) -> Result<()> {
     let is_delivered = async || Ok((mail.files("support").len() == count).then_some(()));
-    chaos::peers::eventually("Postfix delivers", TIMEOUT, is_delivered).await
+    chaos::wait::eventually("Postfix delivers", TIMEOUT, is_delivered).await
 }
 
 async fn newest(api: &Api) -> Result<String> {
@@ -403,7 +403,7 @@ fn a_mail_that_the_server_does_not_give_out_blocks_no_later_one() {
         desk.serve().await?;
         let has_all =
             async || Ok(api.get("/v1/conversations").await?["items"][3].as_object().map(drop));
-        chaos::peers::eventually("desk goes on after its attempts", 3 * TIMEOUT, has_all).await?;
+        chaos::wait::eventually("desk goes on after its attempts", 3 * TIMEOUT, has_all).await?;
         let list = api.get("/v1/conversations").await?;
         assert_eq!([&list["items"][0]["preview"], &list["items"][2]["preview"]], ["3", "1"]);
         let id = list["items"][1]["id"].as_str().context("no conversation")?;

@@ -7,7 +7,7 @@ use chaos::endpoint::tones::{FRAME, TonePhone, has_tone};
 use chaos::endpoint::{Agent, Side};
 use chaos::lab::Mesh;
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use serde_json::{Value, json};
 use tests::console::{go, has_loaded, shows};

@@ -5,7 +5,7 @@ use chaos::endpoint::tones::TonePhone;
 use chaos::endpoint::{Agent, Config, Dial, Reply};
 use chaos::lab::desk::Desk;
 use chaos::peers::browser::{Browser, BrowserOptions, Engine, Page};
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use serde_json::{Value, json};
 use tests::console::{self, go, shows};

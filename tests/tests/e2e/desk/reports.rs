@@ -10,7 +10,7 @@ use chaos::lab::browsers::Tenant;
 use chaos::lab::desk::Desk;
 use chaos::lab::{Mesh, Topology};
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use serde_json::{Value, json};
 use tests::console::{go, has_loaded, shows};

@@ -2,10 +2,10 @@
 
 use chaos::endpoint::End;
 use chaos::peers::browser::{BrowserOptions, Engine};
+use chaos::wait::eventually;
 use serde_json::json;
 use tests::console::{go, has_loaded, shows};
 use tests::desk::{Api, CUSTOMER, Callers, HOTLINE, TIMEOUT, init, start_mesh};
-use tests::peers::eventually;
 
 use super::page::{click, open};
 use crate::console::pages::inspect;

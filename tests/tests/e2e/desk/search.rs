@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use serde_json::json;
 use tests::console::{go, has_loaded, shows};
 use tests::desk::{Api, CHAT_SECRET, CUSTOMER, init_alone, write_in_chat};

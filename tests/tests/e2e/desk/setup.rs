@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use chaos::lab::desk::Desk;
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use serde_json::{Value, json};
 use tests::console::{go, shows};
 use tests::desk::{Api, CUSTOMER, Callers, HOTLINE, TIMEOUT, init, start_mesh, start_tryton};

@@ -4,10 +4,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use chaos::lab::process::Signal;
 use chaos::lab::{Topology, admin};
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
-use chaos::peers::{eventually, write_wav};
+use chaos::peers::write_wav;
+use chaos::process::Signal;
+use chaos::wait::eventually;
 use serde_json::json;
 use tests::console::{go, has_loaded, shows};
 use tests::desk::TIMEOUT;

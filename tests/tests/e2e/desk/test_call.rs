@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use chaos::lab::Node;
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use tests::console::{self, go, shows};
 use tests::desk::{Api, HOTLINE, TIMEOUT, init, start_mesh};
 

@@ -11,8 +11,8 @@ use chaos::endpoint::{Agent, Config, Reply};
 use chaos::lab::browsers::Tenant;
 use chaos::lab::desk::Desk;
 use chaos::lab::{Mesh, bin_dir};
-use chaos::peers::eventually;
 use chaos::peers::postgres::Postgres;
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use serde_json::{Value, json};
 use tests::desk::{

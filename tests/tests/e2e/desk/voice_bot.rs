@@ -10,7 +10,7 @@ use chaos::lab::desk::bot_services::{BotServices, LONG_PROMPT, is_audible, redir
 use chaos::lab::desk::customers::{Customer, Step, bring_to_steps};
 use chaos::lab::relay::Relay;
 use chaos::lab::{Node, Topology, admin};
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use futures_util::future::try_join_all;
 use pop_media::codec::Codec;
 use serde_json::json;

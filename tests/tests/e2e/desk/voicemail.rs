@@ -5,7 +5,7 @@ use chaos::endpoint::prompts::{CODEC, Prompts};
 use chaos::endpoint::{Agent, Config, Dial};
 use chaos::lab::{Mesh, SIP_PORT};
 use chaos::peers::browser::{BrowserOptions, Engine};
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use serde_json::json;
 use tests::console::{go, shows};
 use tests::desk::{Api, CUSTOMER, HOTLINE, TIMEOUT, init, start_mesh};

@@ -5,8 +5,8 @@ use std::time::Instant;
 use anyhow::{Context, ensure};
 use chaos::demo::Console;
 use chaos::peers::browser::{BrowserOptions, Engine};
+use chaos::wait::eventually;
 use tests::console::{check_no_errors, open, save_screenshots, shows};
-use tests::peers::eventually;
 
 use super::ward::Ward;
 use super::{TIMEOUT, run_apart, ten_causes};

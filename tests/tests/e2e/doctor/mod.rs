@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use chaos::lab::{Mesh, Node};
 use chaos::rng::Rng;
+use chaos::wait::eventually;
 use serde_json::Value;
 use tests::host::Host;
-use tests::peers::eventually;
 
 use self::carrier::{ELSEWHERE, Quirk};
 use self::ward::{Ward, shell};

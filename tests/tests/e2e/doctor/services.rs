@@ -7,10 +7,10 @@ use anyhow::{Context, Result};
 use chaos::endpoint::{Agent, Config, Dial};
 use chaos::lab::web::WebServer;
 use chaos::lab::{Apps, Mesh, Node, SIP_PORT, Topology, admin, bin_dir};
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use pop_sip::sip::digest::{Credentials, authorize};
 use pop_sip::sip::{HeaderName, Message, Transport, parse};
-use tests::peers::eventually;
 use tests::scene::{Scene, sum};
 
 use super::{TIMEOUT, expect_output, finds, meshctl};

@@ -10,8 +10,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use chaos::lab::process::{Process, ProcessSpec, Signal};
 use chaos::lab::{Mesh, Node, Topology, bin_dir};
+use chaos::process::{Process, ProcessSpec, Signal};
 use proto::control::{Route, RouteCandidate};
 
 use super::TIMEOUT;
@@ -319,7 +319,7 @@ impl Ward {
             log: log.clone(),
         };
         self.tracer = Some(Process::start(recipe)?);
-        tests::peers::eventually("writes are delayed", TIMEOUT, async || {
+        chaos::wait::eventually("writes are delayed", TIMEOUT, async || {
             self.route(GOOD).await?;
             Ok((fs::read_to_string(&log)?.matches("DELAYED").count() >= 4)
                 .then(|| "control-3".to_owned()))

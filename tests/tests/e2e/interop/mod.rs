@@ -11,10 +11,11 @@ mod strict;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use anyhow::{Context, Result, ensure};
-use chaos::lab::pki::Files;
 use chaos::lab::{Mesh, Topology, bin_dir};
+use chaos::pki::Files;
+use chaos::wait::eventually;
 use tests::peers::baresip::{Baresip, Phone};
-use tests::peers::{eventually, tone};
+use tests::peers::tone;
 use tests::scene::{FRA, SIN, Scene};
 
 use crate::machine::TIMEOUT;

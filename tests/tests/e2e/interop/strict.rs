@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 
 use anyhow::{Context, Result, ensure};
 use chaos::endpoint::{Agent, Config, Dial};
-use chaos::lab::pki::Authority;
 use chaos::lab::{Apps, Mesh, Node, SIP_PORT, Topology, bin_dir};
+use chaos::pki::Authority;
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use tests::peers::config::Values;
-use tests::peers::eventually;
 use tests::peers::kamailio::Kamailio;
 use tests::scene::{IAD, Scene};
 

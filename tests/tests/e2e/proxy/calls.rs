@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use chaos::lab::process::Process;
 use chaos::peers::browser::{Browser, BrowserOptions, Engine, Page};
+use chaos::process::Process;
 use tests::console::{self, shows};
 use tests::host::Host;
 

@@ -1,8 +1,8 @@
 //! Certificates from pebble and from files, and what the doctor says about them.
 
 use anyhow::{Context as _, Result};
-use chaos::lab::process::Signal;
 use chaos::peers::check_installed;
+use chaos::process::Signal;
 
 use super::site::{CONSOLE, Client, NAME, Site, example_with, exchange, on_site};
 use super::{WEB_PEM, start_with_own_certificate, upstream};

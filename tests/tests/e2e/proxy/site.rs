@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use chaos::lab::process::Process;
+use chaos::process::Process;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;

@@ -9,13 +9,13 @@ use anyhow::{Context, Result, ensure};
 use chaos::endpoint::centre::Client;
 use chaos::endpoint::{Agent, Config, Dial};
 use chaos::lab::browsers::Tenant;
-use chaos::lab::process::Process;
 use chaos::lab::{Mesh, Node, Topology, admin};
 use chaos::peers::{read_wav, tone, write_wav};
+use chaos::process::Process;
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use serde_json::{Value, json};
 use tests::peers::baresip::{Baresip, Phone};
-use tests::peers::eventually;
 use tests::peers::tone::{count_frames, hear};
 use tests::scene::{FRA, IAD, SIN, Scene, sum};
 

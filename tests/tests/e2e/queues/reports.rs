@@ -8,13 +8,13 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use chaos::endpoint::centre::Client;
 use chaos::endpoint::{Agent, Config, Dial, Reply, Report, now};
-use chaos::lab::process::Process;
 use chaos::lab::{Mesh, Node, SIP_PORT, Topology, bin_dir};
+use chaos::process::Process;
+use chaos::wait::eventually;
 use futures_util::future::try_join_all;
 use pop_media::codec::Codec;
 use proto::time::Instant;
 use serde_json::{Value, json};
-use tests::peers::eventually;
 use tokio::time::sleep;
 
 use super::{create_tenant, dial, log, meshctl, read_secret, start_app};

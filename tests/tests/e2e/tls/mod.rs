@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use chaos::endpoint::{Agent, Config, Dial, End};
-use chaos::lab::pki::{Authority, Files};
 use chaos::lab::{Mesh, Node, SIP_TLS_PORT, Topology, bin_dir};
+use chaos::pki::{Authority, Files};
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use proto::control::Trunk;
-use tests::peers::eventually;
 use tests::scene::{FRA, IAD, Scene};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use chaos::lab::process::{Process, Signal};
 use chaos::peers::browser::{BrowserOptions, Engine};
-use chaos::peers::eventually;
 use chaos::peers::sipp::Sipp;
+use chaos::process::{Process, Signal};
+use chaos::wait::eventually;
 use tests::console::{go, shows};
 use tests::host::Host;
 

@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use chaos::lab::pki::Authority;
-use chaos::lab::process::Process;
 use chaos::peers::browser::{Browser, BrowserOptions, Engine, Page};
+use chaos::pki::Authority;
+use chaos::process::Process;
 use serde_json::{Value, json};
 use tests::console::{self, go, shows};
 use tests::peers::asterisk::Pbx;

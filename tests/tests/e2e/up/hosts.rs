@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use chaos::lab::process::{Process, start_in};
 use chaos::peers::browser::{Browser, Page};
+use chaos::peers::check_installed;
 use chaos::peers::sipp::Sipp;
-use chaos::peers::{check_installed, eventually};
+use chaos::process::{Process, start_in};
+use chaos::wait::eventually;
 use tests::cloud::{ACME, CARRIER, Cloud};
 use tests::console::{self, shows};
 use tests::host::Host;
@@ -272,7 +273,7 @@ fn long_desk_on_patroni_survives_the_first_host_and_the_primary() {
         until(|| cloud.run("test $(wc -l < acknowledged) -gt 10")).await?;
         let began = Instant::now();
         cloud.run("ip address del $(cat primary) dev wan")?;
-        database[0].signal(chaos::lab::process::Signal::KILL)?;
+        database[0].signal(chaos::process::Signal::KILL)?;
         cloud.destroy(1);
         cloud.resolve(NAME, "203.0.113.2")?;
         let (_, secret) = link_in(&printed)?.split_once("#login=").context("no secret")?;

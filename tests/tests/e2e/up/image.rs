@@ -4,8 +4,8 @@ use std::path::Path;
 
 use anyhow::Result;
 use chaos::lab::bin_dir;
-use chaos::lab::process::{Process, start_in};
 use chaos::peers::browser::{BrowserOptions, Engine};
+use chaos::process::{Process, start_in};
 use tests::console::{go, shows};
 
 use super::{link_in, log_in, test_call};

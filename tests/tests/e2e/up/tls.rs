@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use chaos::endpoint::{Agent, Config, Dial};
-use chaos::lab::process::start_in;
-use chaos::peers::eventually;
+use chaos::process::start_in;
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use tests::cloud::{CARRIER, Cloud};
 use tests::container::Debian;

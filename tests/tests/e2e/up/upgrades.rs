@@ -2,8 +2,8 @@
 
 use anyhow::{Context as _, Result, ensure};
 use chaos::endpoint::{Agent, Config, Dial, Live};
-use chaos::lab::process::Process;
-use chaos::peers::eventually;
+use chaos::process::Process;
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use tests::cloud::Cloud;
 

@@ -3,7 +3,7 @@
 pub(crate) mod stage;
 
 use anyhow::Result;
-use chaos::lab::process::Process;
+use chaos::process::Process;
 use tests::peers::baresip::Phone;
 use tests::peers::sipp::{Scenario, Sipp};
 use tests::peers::tone::hear;

@@ -5,13 +5,13 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use chaos::lab::pki::Files;
-use chaos::lab::process::{Process, start_in};
 use chaos::lab::{Mesh, Node, Topology, bin_dir};
 use chaos::peers::{read_wav, tone, write_wav};
+use chaos::pki::Files;
+use chaos::process::{Process, start_in};
+use chaos::wait::eventually;
 use serde_json::Value;
 use tests::peers::baresip::{Baresip, Phone};
-use tests::peers::eventually;
 use tests::scene::FRA;
 
 use crate::machine::TIMEOUT;

@@ -19,7 +19,7 @@ use app_core::webhook::{Backoff, CookieJar, Failure};
 use futures_util::future::BoxFuture;
 use pop_shell::clock::unix_ms;
 use pop_shell::erase::Store;
-use pop_shell::facts::failures::{self, Activity};
+use pop_shell::failures::{self, Activity};
 use pop_shell::telemetry::{APP_CALLBACKS_PENDING, APP_NOTIFICATIONS_LOST};
 use tokio::sync::{RwLock, watch};
 use tokio::time::{Instant, sleep, timeout};

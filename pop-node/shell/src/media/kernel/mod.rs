@@ -31,7 +31,7 @@ pub(super) use table::{Lease, Table};
 
 use crate::clock::Clock;
 use crate::config::Config;
-use crate::facts::host::Ticks;
+use crate::cpu::Ticks;
 
 const OBJECT: &[u8] = aya::include_bytes_aligned!("relay.bpf.o");
 /// In the order of the indexes that the attached programs use.

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::routes::RouteWatch;
-use crate::facts::host::Ticks;
+use crate::cpu::Ticks;
 
 const LOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// A core that spends this much in soft interrupts lets the queue of its network device overflow.

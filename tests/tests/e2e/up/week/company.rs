@@ -1,9 +1,9 @@
 //! The company's servers, providers and browser tabs.
 
 use anyhow::Result;
-use chaos::lab::process::Process;
 use chaos::peers::browser::{Browser, Page};
 use chaos::peers::postgres::Postgres;
+use chaos::process::Process;
 use tests::cloud::Cloud;
 use tests::console;
 use tests::desk::mail::MailServer;

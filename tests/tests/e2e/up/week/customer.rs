@@ -6,7 +6,7 @@ use anyhow::Result;
 use chaos::endpoint::tones::TonePhone;
 use chaos::endpoint::{Agent, Config, Dial};
 use chaos::peers::browser::Page;
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use tests::cloud::{CARRIER, Cloud};
 use tests::desk::CUSTOMER;

@@ -1,7 +1,7 @@
 //! The supervisor's work.
 
 use anyhow::Result;
-use chaos::peers::eventually;
+use chaos::wait::eventually;
 use tests::console::shows;
 use tests::desk::widget::{widget_shows, write};
 

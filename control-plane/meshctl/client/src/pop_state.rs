@@ -1,0 +1,62 @@
+//! The names of POP states in tables. JSON output has the underlying fields instead.
+
+use std::fmt;
+
+/// Prints as `serving`, or as the POP's health followed by what an operator has ordered.
+#[derive(Default)]
+pub struct PopState<'a> {
+    pub is_fenced: bool,
+    pub is_unreachable: bool,
+    /// The failing health check, such as `sick (late): held`.
+    pub sickness: Option<&'a str>,
+    pub is_cordoned: bool,
+    pub is_draining: bool,
+    /// `None` if the POP has not reported it.
+    pub calls: Option<u32>,
+}
+
+impl fmt::Display for PopState<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let health = match () {
+            () if self.is_fenced => Some("fenced".to_owned()),
+            () if self.is_unreachable => Some("unreachable".to_owned()),
+            () => self.sickness.map(|sickness| sickness.replacen("sick", "unhealthy", 1)),
+        };
+        let order = match () {
+            () if self.is_draining && self.calls == Some(0) => Some("drained"),
+            () if self.is_draining => Some("draining"),
+            () => self.is_cordoned.then_some("cordoned"),
+        };
+        match (health, order) {
+            (Some(health), Some(order)) => write!(f, "{health}, {order}"),
+            (health, order) => f.write_str(health.as_deref().or(order).unwrap_or("serving")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_state_has_one_name() {
+        let serving = PopState::default;
+        let cordoned = || PopState { is_cordoned: true, ..serving() };
+        let draining = || PopState { is_draining: true, ..cordoned() };
+        for (state, name) in [
+            (serving(), "serving"),
+            (cordoned(), "cordoned"),
+            (draining(), "draining"),
+            (PopState { calls: Some(1), ..draining() }, "draining"),
+            (PopState { calls: Some(0), ..draining() }, "drained"),
+            (
+                PopState { sickness: Some("sick (late): held"), ..serving() },
+                "unhealthy (late): held",
+            ),
+            (PopState { is_unreachable: true, ..cordoned() }, "unreachable, cordoned"),
+            (PopState { is_unreachable: true, is_fenced: true, ..serving() }, "fenced"),
+        ] {
+            assert_eq!(state.to_string(), name);
+        }
+    }
+}

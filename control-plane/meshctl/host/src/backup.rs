@@ -1,0 +1,280 @@
+//! `meshctl backup`.
+
+use std::fs::File;
+use std::io::{self, Read as _, Write};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
+use control_plane::archive::Target as Url;
+use jiff::{Timestamp, ZonedDateTime};
+use mesh_storage::seal::PublicKey;
+use meshctl_client::mesh::Mesh;
+use meshctl_client::table::Printer;
+use meshctl_client::values::Read;
+use meshctl_client::{apps, members};
+use proto::control::MemberRole;
+use rustix::fs::{FlockOperation, flock};
+use serde_json::json;
+
+use crate::config::{Host, Layout, Role, Settings};
+use crate::connection::{self, Connection};
+use crate::recovery::archive::{BACKUP, Writer};
+use crate::recovery::contents::Contents;
+use crate::recovery::status::Status;
+use crate::recovery::target::{PARTIAL, Target};
+use crate::recovery::{DESK_BACKUP, MANIFEST, Manifest, Scratch, erasures, key};
+use crate::up::{self, running};
+
+pub(crate) const ENDING: &str = ".backup";
+const DESK_PIECE_BYTES: u64 = 8 << 20;
+/// The timer may fire while the control node is starting.
+const CONTROL_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Args)]
+#[command(after_help = "Examples:
+  meshctl backup --to /mnt/backup
+  meshctl up --backup-to s3://acme-backups/voxmesh    every day
+
+For a host that was set up by hand, see `meshctl control backup` and `desk backup`.")]
+pub struct Backup {
+    /// Directory or s3://BUCKET/PREFIX that gets the new file [default: that of `up --backup-to`]
+    #[arg(long, value_name = "DIR|URL")]
+    to: Option<String>,
+    /// Then delete all but this many of this host's backups there [default: only for `up --backup-to`]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    keep: Option<u16>,
+    /// The directory of `up --dir` [default: that of --config]
+    #[arg(long, value_name = "DIR")]
+    dir: Option<PathBuf>,
+    /// Only test that the target can be listed and written
+    #[arg(long, requires = "to")]
+    check: bool,
+    /// Copy desk's new erasures and revocations, and take a backup only if today's is missing, as the timer does
+    #[arg(long, conflicts_with_all = ["to", "keep"])]
+    if_due: bool,
+}
+
+pub fn run(args: &Backup, connection: &Connection, printer: &Printer) -> Result<()> {
+    let layout = match &args.dir {
+        Some(dir) => Layout { dir: Some(std::path::absolute(dir)?) },
+        None => {
+            let configured = connection::ca_file(connection).ok().and_then(|ca| Layout::of(&ca));
+            configured.or_else(Layout::installed).unwrap_or_default()
+        }
+    };
+    let given =
+        args.to.as_deref().map(|to| meshctl_client::backup::target("--to", to)).transpose()?;
+    if let Some(url) = given.clone().filter(|_| args.check) {
+        return check(&Target::open(url, &layout)?, printer);
+    }
+    let settings = Settings::load(&layout)?.context(
+        "`meshctl up` has not set up this host: give its --dir, or use `meshctl control backup` and \
+         `desk backup`",
+    )?;
+    up::check_user(&layout, true)?;
+    let host = Host { layout, settings };
+    ensure!(host.has_operator(), "this host has no control node: back up one of the first hosts");
+    let daily = host.settings.backup.as_ref();
+    let usual =
+        daily.map(|daily| meshctl_client::backup::target("backup.to", &daily.to)).transpose()?;
+    let url = given.or_else(|| usual.clone()).context(
+        "--to is required: give a directory or s3://BUCKET/PREFIX, or set one for every day with \
+         `meshctl up --backup-to`",
+    )?;
+    let daily = daily.filter(|_| usual.as_ref() == Some(&url));
+    let lock = lock(&host.layout, !args.if_due, printer)?;
+    let mut status = daily.map(|daily| Status::load(&host.layout, &daily.to));
+    let now = ZonedDateTime::now();
+    let is_due =
+        lock.is_some() && (!args.if_due || status.as_ref().is_none_or(|it| it.is_due(&now)));
+    let outcome = Target::open(url, &host.layout).and_then(|target| {
+        let job = Job { host: &host, key: key::ensure(&host.layout)?, target, printer };
+        let has_earlier = status.as_ref().is_some_and(|it| it.taken_at.is_some());
+        if has_earlier && args.if_due {
+            job.check_has_backups()?;
+        }
+        // An erasure that cannot be copied must not also cost the backup.
+        let copied = erasures::copy(&host, &job.key, &job.target);
+        if is_due {
+            job.take(now.timestamp())?;
+            status.iter_mut().for_each(|it| it.taken_at = Some(now.timestamp().as_second()));
+            erasures::copy(&host, &job.key, &job.target)?;
+            // The first backup after a restore must not delete the file that was restored.
+            return job.prune(args.keep.or(daily.filter(|_| has_earlier).map(|daily| daily.keep)));
+        }
+        copied
+    });
+    let saved = status.filter(|_| lock.is_some()).map_or(Ok(()), |mut status| {
+        status.error = outcome.as_ref().err().map(|error| format!("{error:#}"));
+        status.save(&host.layout)
+    });
+    outcome.and(saved)
+}
+
+fn check(target: &Target, printer: &Printer) -> Result<()> {
+    const PROBE: &str = "voxmesh-probe";
+    target.list("")?;
+    target.create(PROBE)?.finish().with_context(|| target.failed("written"))?;
+    // Credentials that cannot delete still protect the backups; pruning reports it.
+    let _kept = target.remove(PROBE);
+    printer
+        .done(&json!({ "to": target.url.to_string() }), &format!("{} can be written", target.url))
+}
+
+/// Returns `None` if another backup is running and this one does not wait.
+fn lock(layout: &Layout, waits: bool, printer: &Printer) -> Result<Option<File>> {
+    let home = crate::recovery::home(layout);
+    let open = || {
+        mesh_host::durable::create_dir(&home, 0o700)?;
+        File::options().read(true).open(&home)
+    };
+    let dir = open().with_context(|| format!("{} cannot be created", home.display()))?;
+    if flock(&dir, FlockOperation::NonBlockingLockExclusive).is_err() {
+        if !waits {
+            return Ok(None);
+        }
+        printer.hint("waiting for the backup that is running");
+        flock(&dir, FlockOperation::LockExclusive)?;
+    }
+    Ok(Some(dir))
+}
+
+struct Job<'a> {
+    host: &'a Host,
+    key: PublicKey,
+    target: Target,
+    printer: &'a Printer,
+}
+
+/// What the mesh says about itself.
+struct Survey {
+    members: Vec<String>,
+    other_pops: Vec<String>,
+    stores: Vec<String>,
+}
+
+impl Job<'_> {
+    /// What follows the time in the names of this host's backups.
+    fn suffix(&self) -> String {
+        format!("Z-{}-{}{ENDING}", self.host.settings.id, self.key.id())
+    }
+
+    /// Keeps daily backups from filling an empty mount point on this host's own disk.
+    fn check_has_backups(&self) -> Result<()> {
+        ensure!(
+            self.target.list("")?.iter().any(|name| name.ends_with(ENDING)),
+            "{} has none of the earlier backups: mount it, or run `meshctl backup` if you have emptied it",
+            self.target.url
+        );
+        Ok(())
+    }
+
+    fn take(&self, now: Timestamp) -> Result<()> {
+        let Self { host, target, printer, .. } = self;
+        let suffix = self.suffix();
+        let is_partial = |name: &&String| name.contains(&suffix) && name.ends_with(PARTIAL);
+        target.list("")?.iter().filter(is_partial).try_for_each(|name| target.remove(name))?;
+        let scratch = Scratch::new(&host.layout, "new")?;
+        let tables = scratch.0.join("mesh");
+        let survey = meshctl_client::mesh::local_runtime()?.block_on(self.fetch_mesh(&tables))?;
+        let dir = if let Url::Directory(dir) = &target.url { Some(dir.as_path()) } else { None };
+        let mut contents = Contents::find(host, &survey.stores, dir)?;
+        let elsewhere =
+            survey.other_pops.iter().map(|pop| format!("the keys, CDRs and files of {pop}"));
+        contents.left_out.extend(elsewhere);
+        contents
+            .left_out
+            .extend((!host.has(Role::Desk)).then(|| "desk, which runs elsewhere".into()));
+
+        let name = format!("{}{suffix}", now.strftime("%Y%m%dT%H%M%S"));
+        let file = format!("{}/{name}", target.url);
+        printer.hint(&format!("writing {file}"));
+        let mut writer = Writer::new(target.create(&name)?, BACKUP, &self.key, printer)?;
+        let failed = || format!("the backup to {} failed", target.url);
+        contents.add_tree(&mut writer, Path::new("mesh"), &tables).with_context(failed)?;
+        // Recordings come after the database that names them.
+        if host.has(Role::Desk) {
+            self.add_desk(&mut writer, &scratch.0.join("desk.log")).with_context(failed)?;
+        }
+        contents.write(&mut writer).with_context(failed)?;
+        let manifest = Manifest {
+            version: env!("CARGO_PKG_VERSION").into(),
+            taken_at: now.strftime("%F %T UTC").to_string(),
+            host: (*host).clone(),
+            members: survey.members,
+            other_pops: survey.other_pops,
+            others: contents.others,
+            left_out: contents.left_out,
+        };
+        let (files, bytes) = (writer.progress.files, writer.progress.bytes);
+        let mut text = format!("{file}: {}, sealed", writer.progress.describe());
+        let end = || {
+            writer.add_bytes(MANIFEST, &serde_json::to_vec_pretty(&manifest)?)?;
+            writer.finish(&host.tls_files(None))?.finish()
+        };
+        end().with_context(|| target.failed("written"))?;
+
+        text += &crate::recovery::list_left_out(&manifest.left_out);
+        text.extend(key::reminder(&host.layout).map(|reminder| format!("\n{reminder}")));
+        let document = json!({
+            "file": file, "files": files, "bytes": bytes, "key": self.key.id().to_string(),
+            "left_out": manifest.left_out,
+        });
+        printer.done(&document, &text)
+    }
+
+    async fn fetch_mesh(&self, tables: &Path) -> Result<Survey> {
+        let host = self.host;
+        host.issue(None)?;
+        let mesh = Mesh::new(&host.endpoints(), host.tls_files(None), CONTROL_TIMEOUT)?;
+        let mut members = members::list(Read::default(), &mesh).await?.members;
+        members.retain(|member| member.role() != MemberRole::Removed);
+        let members = members.into_iter().map(|member| member.address).collect();
+        let domains = apps::list_domains(Read::default(), &mesh).await?;
+        let stores = domains.into_iter().map(|domain| domain.place).collect();
+        let pops =
+            meshctl_client::survey::members(&mesh).await?.pops.into_iter().filter_map(|it| it.pop);
+        let is_own = |id: &String| host.roles().any(|role| host.settings.pop_id(role) == *id);
+        let other_pops = pops.map(|pop| pop.pop_id).filter(|id| !is_own(id)).collect();
+        meshctl_client::backup::download(&tables.display().to_string(), None, &mesh).await?;
+        Ok(Survey { members, other_pops, stores })
+    }
+
+    fn add_desk(&self, writer: &mut Writer<'_, impl Write>, log: &Path) -> Result<()> {
+        let layout = &self.host.layout;
+        // A newer desk would upgrade the database, before the backup and under the running one.
+        let old = running::find(layout, Role::Desk).and_then(|desk| desk.replaced_program());
+        let program = old.map_or_else(|| Layout::program(Role::Desk), Ok)?;
+        let mut command = running::command(layout, Role::Desk, &program)?;
+        command.arg("--config").arg(layout.config(Role::Desk)).args(["backup", "-"]);
+        let desk = command.stdout(Stdio::piped()).stderr(File::create(log)?).spawn();
+        let mut desk = desk.context("desk cannot be run")?;
+        let mut output = desk.stdout.take().context("desk has no output")?;
+        let mut copy = || {
+            let mut piece = Vec::new();
+            while io::copy(&mut (&mut output).take(DESK_PIECE_BYTES), &mut piece)? > 0 {
+                writer.add_bytes(DESK_BACKUP, &piece)?;
+                piece.clear();
+            }
+            anyhow::Ok(())
+        };
+        let copied = copy();
+        drop(output);
+        let status = desk.wait()?;
+        copied?;
+        let log = meshctl_client::text::read(log).unwrap_or_default();
+        ensure!(status.success(), "{}", log.lines().next_back().unwrap_or("desk was killed"));
+        Ok(())
+    }
+
+    fn prune(&self, keep: Option<u16>) -> Result<()> {
+        let Some(keep) = keep else { return Ok(()) };
+        let suffix = self.suffix();
+        let all = self.target.list("")?;
+        let own = all.iter().rev().filter(|name| name.ends_with(&suffix));
+        own.skip(keep.max(1).into()).try_for_each(|name| self.target.remove(name))
+    }
+}

@@ -1,0 +1,261 @@
+//! The ports of a host, and the URLs that lead to them.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::ops::RangeInclusive;
+
+use clap::ValueEnum;
+use mesh_identity::first::{API_PORT, JOIN_PORT};
+use serde::{Deserialize, Serialize};
+
+use super::{Certificate, Host, Role};
+
+const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+/// The port of the workspace where 443 is another proxy's, or needs privileges.
+const UNPRIVILEGED_WEB_PORT: u16 = 8000;
+const MEDIA_PORTS: u16 = 10_000;
+/// Enough for the default of `max_calls`.
+const MEMBER_MEDIA_PORTS: u16 = 4_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Port {
+    Web,
+    Http,
+    Sip,
+    SipTls,
+    Media,
+    Control,
+    Join,
+    Overlay,
+    AppsOverlay,
+    Websocket,
+    Centre,
+    Api,
+    Desk,
+    Gateway,
+    ControlAdmin,
+    PopAdmin,
+    AppsAdmin,
+    ProxyAdmin,
+    MemberSip,
+    MemberSipTls,
+    MemberOverlay,
+    MemberAdmin,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    Tcp,
+    Udp,
+}
+
+pub(crate) struct Listener {
+    pub(crate) port: Port,
+    pub(crate) role: Role,
+    pub(crate) protocol: Protocol,
+    pub(crate) address: SocketAddr,
+}
+
+impl Port {
+    /// As in `--port` and `host.toml`.
+    pub(crate) fn name(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+
+    const fn row(self) -> (u16, Role, &'static [Protocol]) {
+        use Protocol::{Tcp, Udp};
+        match self {
+            Self::Web => (443, Role::Proxy, &[Tcp]),
+            Self::Http => (80, Role::Proxy, &[Tcp]),
+            Self::Sip => (5060, Role::Pop, &[Udp, Tcp]),
+            Self::SipTls => (5061, Role::Pop, &[Tcp]),
+            Self::Media => (20_000, Role::Pop, &[Udp]),
+            Self::Control => (API_PORT, Role::Control, &[Tcp]),
+            Self::Join => (JOIN_PORT, Role::Control, &[Tcp]),
+            Self::Overlay => (4433, Role::Pop, &[Udp]),
+            Self::AppsOverlay => (4533, Role::Pop, &[Udp]),
+            Self::Websocket => (8080, Role::Pop, &[Tcp]),
+            Self::Centre => (8444, Role::Pop, &[Tcp]),
+            Self::Api => (8480, Role::Pop, &[Tcp]),
+            Self::Desk => (8445, Role::Desk, &[Tcp]),
+            Self::Gateway => (8446, Role::Gateway, &[Tcp]),
+            Self::ControlAdmin => (9090, Role::Control, &[Tcp]),
+            Self::PopAdmin => (9091, Role::Pop, &[Tcp]),
+            Self::AppsAdmin => (9191, Role::Pop, &[Tcp]),
+            Self::ProxyAdmin => (9092, Role::Proxy, &[Tcp]),
+            Self::MemberSip => (5102, Role::Member(2), &[Udp, Tcp]),
+            Self::MemberSipTls => (5202, Role::Member(2), &[Tcp]),
+            Self::MemberOverlay => (4602, Role::Member(2), &[Udp]),
+            Self::MemberAdmin => (9502, Role::Member(2), &[Tcp]),
+        }
+    }
+}
+
+fn offset(role: Role) -> u16 {
+    if let Role::Member(number) = role { number.saturating_sub(2).into() } else { 0 }
+}
+
+impl Host {
+    pub(crate) fn port(&self, port: Port) -> u16 {
+        let is_unprivileged = match self.settings.certificate {
+            Certificate::Acme { .. } => false,
+            Certificate::Proxy { .. } | Certificate::None => true,
+            Certificate::Files { .. } | Certificate::SelfSigned => !self.layout.is_system(),
+        };
+        let is_moved = port == Port::Web && is_unprivileged;
+        let default = if is_moved { UNPRIVILEGED_WEB_PORT } else { port.row().0 };
+        self.settings.ports.get(&port).copied().unwrap_or(default)
+    }
+
+    /// A POP's range, or the one pair that all its calls share. Those of further members follow the first.
+    pub(crate) fn media_ports(&self, role: Role) -> RangeInclusive<u16> {
+        let [first, further] =
+            if self.layout.is_system() { [MEDIA_PORTS, MEMBER_MEDIA_PORTS] } else { [2, 2] };
+        let (offset, count) = match role {
+            Role::Member(_) => (first + further * offset(role), further),
+            _ => (0, first),
+        };
+        let start = self.port(Port::Media).saturating_add(offset);
+        start..=start.saturating_add(count - 1)
+    }
+
+    /// The POP with the highest ports.
+    pub(crate) fn last_pop(&self) -> Role {
+        self.settings.further_members().last().unwrap_or(Role::Pop)
+    }
+
+    /// Where this service listens. Each further member has the port after that of the one before it.
+    pub(crate) fn listen_as(&self, role: Role, port: Port) -> SocketAddr {
+        let mut address = self.listen(port);
+        address.set_port(address.port().saturating_add(offset(role)));
+        address
+    }
+
+    /// Where a service listens.
+    pub(crate) fn listen(&self, port: Port) -> SocketAddr {
+        let ip = match port {
+            Port::Web | Port::Http => self.web_ip(),
+            Port::Sip | Port::SipTls | Port::Media | Port::MemberSip | Port::MemberSipTls => {
+                self.settings.address
+            }
+            Port::Control
+            | Port::Join
+            | Port::Overlay
+            | Port::AppsOverlay
+            | Port::MemberOverlay
+                if self.layout.is_system() =>
+            {
+                self.settings.address
+            }
+            _ => LOOPBACK,
+        };
+        SocketAddr::new(ip, self.port(port))
+    }
+
+    /// Where other hosts reach that listener.
+    pub(crate) fn advertised(&self, port: Port) -> SocketAddr {
+        let mut address = self.listen(port);
+        if matches!(port, Port::Sip | Port::Media) || !address.ip().is_loopback() {
+            address.set_ip(self.settings.addresses().advertised());
+        }
+        address
+    }
+
+    fn web_ip(&self) -> IpAddr {
+        let is_local = match &self.settings.certificate {
+            proxy @ Certificate::Proxy { .. } => !proxy.is_remote_proxy(),
+            // A container's published port does not lead to loopback.
+            Certificate::None => self.settings.public.is_none(),
+            _ => false,
+        };
+        match self.settings.address {
+            _ if is_local => LOOPBACK,
+            // Plain HTTP may be guarded by a firewall that knows only IPv4.
+            IpAddr::V4(_) if !self.settings.certificate.is_local() => Ipv4Addr::UNSPECIFIED.into(),
+            _ => Ipv6Addr::UNSPECIFIED.into(),
+        }
+    }
+
+    pub(crate) fn uses(&self, port: Port) -> bool {
+        let is_needed = match (port, &self.settings.certificate) {
+            (Port::Http, Certificate::Acme { .. }) => true,
+            // Port 80 stays free for the client that renews one's own certificate.
+            (Port::Http, _) => self.settings.ports.contains_key(&port),
+            (Port::SipTls | Port::MemberSipTls, _) => self.settings.has_sip_tls(),
+            (Port::Join, _) => self.has(Role::Signer),
+            _ => true,
+        };
+        is_needed && self.has(port.row().1)
+    }
+
+    pub(crate) fn listeners(&self) -> impl Iterator<Item = Listener> {
+        Port::value_variants().iter().copied().filter(|port| self.uses(*port)).flat_map(
+            move |port| {
+                let (_, role, protocols) = port.row();
+                let is_user = move |it: &Role| {
+                    *it == role || matches!((it, role), (Role::Member(_), Role::Member(_)))
+                };
+                self.roles().filter(is_user).flat_map(move |role| {
+                    let address = self.listen_as(role, port);
+                    protocols.iter().map(move |&protocol| Listener {
+                        port,
+                        role,
+                        protocol,
+                        address,
+                    })
+                })
+            },
+        )
+    }
+
+    /// The origin at which browsers reach this host under a name.
+    pub(crate) fn origin(&self, name: &str) -> String {
+        let host = if name.contains(':') { format!("[{name}]") } else { name.to_owned() };
+        match (&self.settings.certificate, self.port(Port::Web)) {
+            (Certificate::None, port) => format!("http://{host}:{port}"),
+            (Certificate::Proxy { .. }, _) | (_, 443) => format!("https://{host}"),
+            (_, port) => format!("https://{host}:{port}"),
+        }
+    }
+
+    pub(crate) fn workspace_url(&self) -> String {
+        self.origin(&self.settings.name)
+    }
+
+    pub(crate) fn console_url(&self) -> Option<String> {
+        Some(self.origin(&self.settings.console_name()?))
+    }
+
+    pub(crate) fn socket_url(&self, path: &str) -> String {
+        self.origin(self.settings.own_name()).replacen("http", "ws", 1) + path
+    }
+
+    pub(crate) fn internal_centre_url(&self) -> String {
+        format!("ws://{}/centre/v1", self.listen(Port::Centre))
+    }
+
+    pub(crate) fn hook_url(&self) -> String {
+        let local = || format!("http://{}", self.listen(Port::Desk));
+        self.settings.hook_url.clone().unwrap_or_else(local)
+    }
+
+    /// The control nodes, this host's first.
+    pub(crate) fn endpoints(&self) -> Vec<String> {
+        let own = self.has(Role::Control).then(|| self.listen(Port::Control).to_string());
+        own.into_iter().chain(self.settings.endpoints.iter().cloned()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reference_lists_every_port_with_its_default() {
+        let page = include_str!("../../../../../docs/reference/host.md");
+        for port in Port::value_variants() {
+            let row = format!("| `{}` | {}", port.name(), port.row().0);
+            assert!(page.contains(&row), "{row}");
+        }
+    }
+}

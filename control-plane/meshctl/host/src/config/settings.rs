@@ -1,0 +1,243 @@
+//! `host.toml`; docs/reference/host.md describes its keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result};
+use mesh_identity::first::Addresses;
+use meshctl_client::{excerpt, text};
+use serde::{Deserialize, Serialize};
+
+use super::{Layout, Port, Role};
+
+pub(crate) const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+const HEADER: &str =
+    "# The settings of `meshctl up`. Change them with its flags, or edit them and run it again.\n";
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Settings {
+    /// The workspace's DNS name, an IP address or `localhost`.
+    pub(crate) name: String,
+    /// This host's own name, if the workspace's may lead to another host.
+    pub(crate) host_name: Option<String>,
+    pub(crate) address: IpAddr,
+    pub(crate) public: Option<IpAddr>,
+    /// The addresses that no flag gave, and that therefore follow the machine and the DNS record.
+    #[serde(default)]
+    pub(crate) detected: BTreeSet<Detected>,
+    pub(crate) admin: String,
+    pub(crate) country: Option<String>,
+    pub(crate) mesh: String,
+    pub(crate) tenant: String,
+    /// The id of the POP.
+    pub id: String,
+    pub(crate) region: String,
+    /// The site of its POPs, if that is not named after the first.
+    pub(crate) site: Option<String>,
+    /// The number of its POPs, which is 1 by default.
+    pub(crate) members: Option<u8>,
+    /// The id of the control node.
+    pub node_id: u64,
+    pub roles: BTreeSet<Role>,
+    /// Control nodes on other hosts, as `HOST:PORT`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) endpoints: Vec<String>,
+    /// Other hosts that take join tokens, as `HOST:PORT`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) signers: Vec<String>,
+    /// Where the mesh reaches desk, if not on loopback.
+    pub(crate) hook_url: Option<String>,
+    /// Whether the POPs also take SIP over TLS, with the certificate for browsers. Files of 0.4.0 lack it, and
+    /// turning it on restarts the POPs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) sip_tls: bool,
+    pub certificate: Certificate,
+    /// The ports that differ from their defaults.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) ports: BTreeMap<Port, u16>,
+    pub backup: Option<DailyBackup>,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DailyBackup {
+    /// An absolute path, or `s3://BUCKET/PREFIX`.
+    pub(crate) to: String,
+    pub(crate) keep: u16,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Detected {
+    Address,
+    Public,
+}
+
+/// Where the certificate for browsers comes from.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "source", rename_all = "kebab-case", deny_unknown_fields)]
+pub enum Certificate {
+    Acme {
+        directory: String,
+        ca: Option<PathBuf>,
+        accepted_terms: bool,
+    },
+    Files {
+        cert: PathBuf,
+        key: PathBuf,
+    },
+    /// Another proxy, in one of these networks, ends TLS.
+    Proxy {
+        networks: Vec<String>,
+    },
+    SelfSigned,
+    /// Plain HTTP, for `localhost`.
+    None,
+}
+
+impl Certificate {
+    /// Whether TLS ends at a proxy that may be on another machine.
+    pub(crate) fn is_remote_proxy(&self) -> bool {
+        let is_loopback = |network: &String| {
+            network
+                .split('/')
+                .next()
+                .and_then(|ip| ip.parse::<IpAddr>().ok())
+                .is_some_and(|ip| ip.is_loopback())
+        };
+        matches!(self, Self::Proxy { networks } if !networks.iter().all(is_loopback))
+    }
+
+    pub(crate) fn default_for(name: &str) -> Self {
+        match name {
+            "localhost" => Self::None,
+            _ if name.parse::<IpAddr>().is_ok() => Self::SelfSigned,
+            _ => Self::Acme { directory: LETS_ENCRYPT.into(), ca: None, accepted_terms: false },
+        }
+    }
+
+    pub(crate) const fn is_acme(&self) -> bool {
+        matches!(self, Self::Acme { .. })
+    }
+
+    pub const fn has_public_ca(&self) -> bool {
+        matches!(self, Self::Acme { ca: None, .. })
+    }
+
+    /// Whether this host has the certificate and its key.
+    pub(crate) const fn is_local(&self) -> bool {
+        !matches!(self, Self::Proxy { .. } | Self::None)
+    }
+}
+
+impl Settings {
+    /// The settings of a first host, whose addresses are yet to be found.
+    pub(crate) fn new(name: &str, admin: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            host_name: None,
+            address: Ipv4Addr::LOCALHOST.into(),
+            public: None,
+            detected: [Detected::Address, Detected::Public].into(),
+            admin: admin.to_owned(),
+            country: None,
+            mesh: "voxmesh".into(),
+            tenant: "main".into(),
+            id: "host1".into(),
+            region: "home".into(),
+            site: None,
+            members: None,
+            node_id: 1,
+            roles: Role::ALL.into(),
+            endpoints: Vec::new(),
+            signers: Vec::new(),
+            hook_url: None,
+            sip_tls: true,
+            certificate: Certificate::default_for(name),
+            ports: BTreeMap::new(),
+            backup: None,
+        }
+    }
+
+    /// Returns `None` on a host that `up` has never changed.
+    pub fn load(layout: &Layout) -> Result<Option<Self>> {
+        let path = layout.settings();
+        if !path.exists() {
+            return Ok(None);
+        }
+        let text = text::read(&path)?;
+        let settings = toml::from_str(&text).map_err(|error| excerpt::toml_error(&text, &error));
+        settings.with_context(|| format!("{} is not valid: correct it", path.display())).map(Some)
+    }
+
+    /// Leaves a file with the same settings alone, with its comments.
+    pub(crate) fn save(&self, layout: &Layout) -> Result<()> {
+        if Self::load(layout)?.as_ref() == Some(self) {
+            return Ok(());
+        }
+        let text = format!("{HEADER}{}", toml::to_string(self)?);
+        layout.write(None, &layout.settings(), &text, 0o644)
+    }
+
+    pub fn addresses(&self) -> Addresses {
+        Addresses::new(self.address, self.public)
+    }
+
+    pub(crate) fn has_sip_tls(&self) -> bool {
+        self.sip_tls && self.certificate.is_local() && self.roles.contains(&Role::Pop)
+    }
+
+    pub(crate) fn site(&self) -> Option<&str> {
+        self.site.as_deref().or_else(|| self.further_members().next().map(|_| self.id.as_str()))
+    }
+
+    pub(crate) fn further_members(&self) -> impl Iterator<Item = Role> + use<> {
+        let count = self.members.filter(|_| self.roles.contains(&Role::Pop));
+        (2..=count.unwrap_or(1)).map(Role::Member)
+    }
+
+    pub fn pop_id(&self, role: Role) -> String {
+        match role {
+            Role::Member(number) => format!("{}-{number}", self.id),
+            _ => self.id.clone(),
+        }
+    }
+
+    /// The name that leads to this host and no other.
+    pub fn own_name(&self) -> &str {
+        self.host_name.as_deref().unwrap_or(&self.name)
+    }
+
+    pub fn has_dns_name(&self) -> bool {
+        self.name != "localhost" && self.name.parse::<IpAddr>().is_err()
+    }
+
+    /// The console needs an origin of its own, which only a DNS name offers.
+    pub(crate) fn console_name(&self) -> Option<String> {
+        let has_console = self.roles.contains(&Role::Gateway) && self.has_dns_name();
+        has_console.then(|| format!("console.{}", self.name))
+    }
+
+    pub(crate) fn browser_trunk(&self) -> String {
+        format!("{}-web", self.tenant)
+    }
+
+    pub(crate) fn menu(&self) -> String {
+        format!("{}-line", self.tenant)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_example_of_the_reference_loads_and_is_written_back_unchanged() {
+        let page = include_str!("../../../../../docs/reference/host.md");
+        let example = page.split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
+        let settings: Settings = toml::from_str(example).unwrap();
+        assert_eq!(toml::to_string(&settings).unwrap(), example);
+    }
+}

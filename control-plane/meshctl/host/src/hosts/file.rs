@@ -1,0 +1,107 @@
+//! The host file, which `hosts add` writes and `join` reads. It holds keys, so no message quotes it.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::Path;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use meshctl_client::table::note;
+use serde::{Deserialize, Serialize};
+
+use crate::config::{Host, Layout, Role, Settings};
+use crate::probe::Target;
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct HostFile {
+    /// Without the addresses, which only the host can find.
+    pub(crate) settings: Settings,
+    /// The address at which the other hosts expect it.
+    pub(crate) public: IpAddr,
+    pub(crate) ca: String,
+    /// Join tokens for the nodes that the mesh does not know yet.
+    pub(crate) tokens: BTreeMap<Role, String>,
+    pub(crate) ca_key: Option<String>,
+    /// The key and certificate for root's meshctl.
+    pub(crate) operator: Option<String>,
+    /// The public key that seals backups, so that one recovery key opens those of all hosts.
+    pub(crate) recovery: Option<String>,
+    /// The files of the proxy's directory, by name.
+    pub(crate) proxy: BTreeMap<String, String>,
+    pub(crate) desk: Option<DeskFiles>,
+    /// The listeners of the other hosts that are up.
+    pub(crate) targets: Vec<Target>,
+    /// That of the menu, with which the host tests its way to desk. 0.4.0 refuses a file that has it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) reach: Vec<String>,
+    /// What remains to be done after joining.
+    pub(crate) advice: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DeskFiles {
+    pub(crate) config: String,
+    pub(crate) environment: Option<String>,
+    pub(crate) identity: String,
+    /// The files of desk's directory that its configuration names.
+    pub(crate) named: BTreeMap<String, String>,
+}
+
+impl HostFile {
+    pub(crate) fn read(path: &Path) -> Result<Self> {
+        let text = meshctl_client::text::read(path)?;
+        ensure!(
+            !text.trim().is_empty(),
+            "there is no host file in the input: see the message of `meshctl hosts add`"
+        );
+        let file: Self = serde_json::from_str(&text).map_err(|_| {
+            anyhow!(
+                "this is not a complete file from `meshctl hosts add`: run that again, with the same \
+                 version of Voxmesh on both hosts. Files from `meshctl init` are for `meshctl setup`"
+            )
+        })?;
+        let mut names = file.proxy.keys().chain(file.desk.iter().flat_map(|it| it.named.keys()));
+        ensure!(names.all(|name| is_plain(name)), "the host file is damaged: create it again");
+        Ok(file)
+    }
+}
+
+impl DeskFiles {
+    pub(super) fn collect(host: &Host, identity: String) -> Result<Self> {
+        let layout = &host.layout;
+        let home = layout.home(Role::Desk);
+        let config = Layout::read_owned(&layout.config(Role::Desk))?;
+        let mut table: toml::Table = config.parse().ok().context("desk.toml is not valid")?;
+        table.remove("control");
+        let mut named = BTreeMap::new();
+        for value in strings(&toml::Value::Table(table)) {
+            let path = home.join(value);
+            let name = path.strip_prefix(&home).ok().and_then(Path::to_str);
+            match name.filter(|name| is_plain(name)) {
+                _ if !path.is_file() => {}
+                Some(name) => drop(named.insert(name.to_owned(), Layout::read_owned(&path)?)),
+                None => note(&format!(
+                    "warning: desk.toml names {}: copy it to the new host yourself",
+                    path.display()
+                )),
+            }
+        }
+        let path = layout.environment_file(Role::Desk);
+        let environment = path.exists().then(|| meshctl_client::text::read(&path)).transpose()?;
+        Ok(Self { config, environment, identity, named })
+    }
+}
+
+fn is_plain(name: &str) -> bool {
+    Path::new(name).file_name().is_some_and(|last| last == name)
+}
+
+fn strings(value: &toml::Value) -> Vec<&str> {
+    match value {
+        toml::Value::String(text) => vec![text],
+        toml::Value::Array(all) => all.iter().flat_map(strings).collect(),
+        toml::Value::Table(all) => all.values().flat_map(strings).collect(),
+        _ => Vec::new(),
+    }
+}

@@ -1,0 +1,105 @@
+//! The hosts of a mesh. A host is a POP, with the control node and the further members that have the same address.
+
+use anyhow::Result;
+use meshctl_client::mesh::Mesh;
+use meshctl_client::sites::{first_member, host_of};
+use meshctl_client::survey;
+use proto::control::cluster_client::ClusterClient;
+use proto::control::{ClusterMember, ListMembersRequest, MemberRole};
+use serde::Serialize;
+
+pub(super) struct Inventory {
+    pub(super) hosts: Vec<Entry>,
+    /// Also those without a POP beside them.
+    pub(super) nodes: Vec<ControlNode>,
+    /// Includes removed members, whose ids cannot be used again.
+    pub(super) node_id_max: u64,
+}
+
+#[derive(Serialize)]
+pub(super) struct Entry {
+    pub(super) id: String,
+    pub(super) region: String,
+    pub(super) address: String,
+    #[serde(rename = "alive")]
+    pub(super) is_alive: bool,
+    pub(super) url: String,
+    pub(super) control: Option<ControlNode>,
+    pub(super) site: Option<String>,
+    /// Its further POPs.
+    pub(super) members: Vec<String>,
+    /// The leases of its POPs have run out, so that it can be deleted.
+    #[serde(skip)]
+    pub(super) is_expired: bool,
+    /// Those of its POPs and of its application node.
+    #[serde(skip)]
+    pub(super) overlays: Vec<String>,
+}
+
+#[derive(Clone, Serialize)]
+pub(super) struct ControlNode {
+    pub(super) node_id: u64,
+    pub(super) address: String,
+    #[serde(rename = "voter")]
+    pub(super) is_voter: bool,
+}
+
+impl Inventory {
+    pub(super) async fn fetch(mesh: &Mesh) -> Result<Self> {
+        let ask = async |channel, request| ClusterClient::new(channel).list_members(request).await;
+        let members = mesh.call(ListMembersRequest::default(), ask).await?.members;
+        let node_id_max = members.iter().map(|member| member.node_id).max().unwrap_or_default();
+        let node = |member: ClusterMember| ControlNode {
+            is_voter: member.role() == MemberRole::Voter,
+            node_id: member.node_id,
+            address: member.address,
+        };
+        let current = members.into_iter().filter(|member| member.role() != MemberRole::Removed);
+        let nodes: Vec<ControlNode> = current.map(node).collect();
+        let listed = survey::members(mesh).await?;
+        let all = || listed.pops.iter().flat_map(|entry| &entry.pop);
+        let hosts = listed.pops.iter().filter_map(|entry| {
+            let pop = entry.pop.clone().filter(|pop| first_member(pop, all()).is_none())?;
+            let is_here = |it: &&_| first_member(it, all()).is_some_and(|(first, _)| *first == pop);
+            let members = Vec::from_iter(all().filter(is_here));
+            let address = host_of(&pop.overlay_address).to_owned();
+            let apps = listed.app_nodes.iter().filter(|node| node.alive).flat_map(|node| &node.pop);
+            let apps = apps.filter(|node| node.registrant() == pop.pop_id);
+            let running = members.iter().copied().filter(|member| !member.expired);
+            let overlays =
+                [&pop].into_iter().chain(apps).chain(running).map(|it| it.overlay_address.clone());
+            Some(Entry {
+                control: nodes.iter().find(|node| host_of(&node.address) == address).cloned(),
+                overlays: overlays.collect(),
+                is_alive: entry.alive,
+                is_expired: pop.expired && members.iter().all(|member| member.expired),
+                site: Some(pop.site).filter(|site| !site.is_empty()),
+                members: members.iter().map(|member| member.pop_id.clone()).collect(),
+                id: pop.pop_id,
+                region: pop.region,
+                url: pop.web_url,
+                address,
+            })
+        });
+        Ok(Self { hosts: hosts.collect(), nodes, node_id_max })
+    }
+
+    pub(super) fn find(&self, id: &str) -> Option<&Entry> {
+        self.hosts.iter().find(|host| host.id == id)
+    }
+
+    pub(super) fn nodes_without_host(&self) -> impl Iterator<Item = &ControlNode> {
+        self.nodes
+            .iter()
+            .filter(|node| self.hosts.iter().all(|host| host.address != host_of(&node.address)))
+    }
+
+    pub(super) fn is_lost(&self, endpoint: &str) -> bool {
+        self.hosts.iter().any(|host| !host.is_alive && host.address == host_of(endpoint))
+    }
+
+    pub(super) fn lost_voters(&self) -> impl Iterator<Item = &Entry> {
+        let votes = |host: &Entry| host.control.as_ref().is_some_and(|node| node.is_voter);
+        self.hosts.iter().filter(move |host| !host.is_alive && votes(host))
+    }
+}

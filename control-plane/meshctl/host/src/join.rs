@@ -1,0 +1,310 @@
+//! `meshctl join`: makes this machine the host that a file from `hosts add` describes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::path::{Path, PathBuf, absolute};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
+use futures_util::future::join_all;
+use mesh_identity::first::public_address;
+use mesh_identity::join::{join, new_key};
+use meshctl_client::mesh::Mesh;
+use meshctl_client::paths;
+use meshctl_client::table::{Printer, note};
+use serde_json::json;
+
+use crate::config::{Certificate, Detected, Host, Layout, Port, Role, Settings};
+use crate::hosts::file::HostFile;
+use crate::probe::{self, Target};
+use crate::up::report::{firewall, firewall_text};
+use crate::up::{self, Run, flags};
+
+const PATH_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Args)]
+#[command(after_help = "Example, on the first host:
+  meshctl hosts add iad1 --region us --name us.voice.example.com | ssh root@us.voice.example.com meshctl join -
+
+It never replaces a key, and can be repeated. Afterwards, `meshctl up` changes this host's settings.")]
+pub struct Join {
+    /// The output of `meshctl hosts add`, or - for standard input
+    file: PathBuf,
+    /// Local address for calls [default: that of the default route]
+    #[arg(long, value_name = "IP", value_parser = public_address)]
+    address: Option<IpAddr>,
+    /// Another port for a listener, such as sip=5080; repeatable
+    #[arg(long = "port", value_name = "NAME=PORT", value_parser = flags::port)]
+    ports: Vec<(Port, u16)>,
+    /// Your own certificate for browsers [default: from the same source as on the other host]
+    #[arg(long, value_name = "FILE", requires = "key", conflicts_with = "behind_proxy")]
+    cert: Option<PathBuf>,
+    /// Key of that certificate
+    #[arg(long, value_name = "FILE", requires = "cert")]
+    key: Option<PathBuf>,
+    /// Serve HTTP on port 8000 to your own proxy, which ends TLS and connects from these networks
+    #[arg(long, value_name = "CIDR,…", value_delimiter = ',', value_parser = flags::network)]
+    behind_proxy: Vec<String>,
+}
+
+pub async fn run(args: &Join, printer: &Printer) -> Result<()> {
+    let file = HostFile::read(&args.file)?;
+    let layout = Layout::default();
+    ensure!(rustix::process::geteuid().is_root(), "this needs root: use sudo");
+    up::check_machine(&layout, false)?;
+    let _lock = up::lock(&layout)?;
+    let mut settings = args.apply(merge(&file, &layout)?)?;
+    up::settle(&mut settings, up::Occasion::First, printer)?;
+    let public = settings.addresses().advertised();
+    ensure!(
+        public == file.public,
+        "the file is for a host at {}, but this one is at {public}: correct the DNS record of {}, or \
+         give `hosts add` the address with --public",
+        file.public,
+        settings.own_name()
+    );
+    let mut run = Run::new(Host { layout, settings }, printer)?;
+    let rules = describe_firewalls(&run.host, &file.targets);
+    if let Err(error) = start(&mut run, &file, printer).await {
+        note(rules.trim_end());
+        return Err(error);
+    }
+    let Settings { id, mesh, roles, .. } = &run.host.settings;
+    let names = Vec::from_iter(roles.iter().map(|role| role.name())).join(", ");
+    let text = format!(
+        "\n{id} has joined {mesh}, and runs: {names}.\n\n{rules}\n{}",
+        file.advice.join("\n\n")
+    );
+    let document = json!({
+        "id": id, "roles": roles, "address": run.host.settings.address, "public": public,
+        "firewall": firewall(&run.host), "advice": file.advice,
+    });
+    printer.done(&document, text.trim_end())
+}
+
+/// Returns the file's settings, or those of an earlier run with the file's roles.
+fn merge(file: &HostFile, layout: &Layout) -> Result<Settings> {
+    let new = file.settings.clone();
+    let Some(settings) = Settings::load(layout)? else { return Ok(new) };
+    let old = Host { layout: layout.clone(), settings };
+    let is_same_mesh = meshctl_client::text::read(&layout.ca(None)).is_ok_and(|ca| ca == file.ca);
+    let has = |role| old.identity_file(Some(role)).exists();
+    if !has(Role::Pop) && !has(Role::Control) && (is_same_mesh || !layout.ca(None).exists()) {
+        return Ok(new);
+    }
+    let Settings { id, region, .. } = &old.settings;
+    ensure!(
+        is_same_mesh && (id, region) == (&new.id, &new.region),
+        "this machine is already {id}, in the region {region} of {}: use a fresh one",
+        if is_same_mesh { "this mesh" } else { "another mesh" }
+    );
+    let has_run = layout.home(Role::Control).join("data").exists();
+    let is_former_member =
+        has_run && file.tokens.contains_key(&Role::Control) && old.settings.node_id != new.node_id;
+    ensure!(
+        !is_former_member,
+        "this machine has the data of control node {}, which is no member any more: reinstall it",
+        old.settings.node_id
+    );
+    let is_installed = |role: &Role| match role {
+        Role::Signer => layout.ca(Some(Role::Signer)).exists(),
+        Role::Control => has(Role::Control),
+        role => layout.config(*role).exists(),
+    };
+    let mut settings = old.settings.clone();
+    settings.roles.retain(is_installed);
+    settings.roles.extend(new.roles);
+    settings.hook_url = new.hook_url;
+    if new.public.is_some() {
+        settings.public = new.public;
+        settings.detected.remove(&Detected::Public);
+    }
+    settings.site = new.site.or(settings.site);
+    settings.members = new.members.or(settings.members);
+    if !has(Role::Control) {
+        settings.node_id = new.node_id;
+    }
+    // Other endpoints would restart a POP that has learned the members anyway.
+    if !layout.config(Role::Pop).exists() {
+        settings.endpoints = new.endpoints;
+    }
+    if !new.signers.is_empty() {
+        settings.signers = new.signers;
+    }
+    Ok(settings)
+}
+
+impl Join {
+    fn apply(&self, mut settings: Settings) -> Result<Settings> {
+        settings.ports.extend(self.ports.iter().copied());
+        if let Some(address) = self.address {
+            settings.address = address;
+            settings.detected.remove(&Detected::Address);
+        }
+        if let Some((cert, key)) = self.cert.as_ref().zip(self.key.as_ref()) {
+            settings.certificate =
+                Certificate::Files { cert: absolute(cert)?, key: absolute(key)? };
+        } else if !self.behind_proxy.is_empty() {
+            settings.certificate = Certificate::Proxy { networks: self.behind_proxy.clone() };
+        }
+        flags::check(&settings)?;
+        Ok(settings)
+    }
+}
+
+async fn start(run: &mut Run<'_>, file: &HostFile, printer: &Printer) -> Result<()> {
+    printer.hint("testing the ports of the other hosts");
+    check_outbound(&file.targets, file.public).await?;
+    // `up` copies it from there.
+    if let Certificate::Acme { ca: Some(_), .. } = run.host.settings.certificate {
+        install_proxy_files(&run.host, file)?;
+    }
+    run.check_requirements().await?;
+    run.state.has_objects = true;
+    run.state.has_telephony_role = true;
+    run.state.save(&run.host.layout)?;
+    run.host.settings.save(&run.host.layout)?;
+    install_keys(run, file, printer).await?;
+    run.converge().await?;
+    if run.host.has_operator() {
+        check_paths(&run.host, &file.targets, &run.mesh()?).await?;
+    }
+    run.wait_for_certificate().await?;
+    let url = run.host.hook_url();
+    let mut reach = file.reach.clone();
+    if run.host.has(Role::Desk) && run.host.has_operator() {
+        // `converge` has added these.
+        reach.extend(crate::reach::entries(&url));
+    }
+    if let Err(why) = probe::menu_reaches_desk(&url, &reach).await {
+        note(&format!(
+            "warning: this host cannot reach desk at {url} ({why:#}). Until it can, its callers are \
+             not looked up, and their events wait on its disk"
+        ));
+    }
+    run.state.is_finished = true;
+    run.state.save(&run.host.layout)
+}
+
+async fn check_outbound(targets: &[Target], public: IpAddr) -> Result<()> {
+    let results = join_all(targets.iter().map(Target::is_reachable)).await;
+    let closed = targets.iter().zip(results).filter(|(_, is_open)| !is_open);
+    let closed = describe_ports(closed.map(|(target, _)| target));
+    ensure!(
+        closed.is_empty(),
+        "these ports cannot be reached:\n{closed}Admit them from {public} in each host's firewall, \
+         then run both commands again. Nothing was changed here"
+    );
+    Ok(())
+}
+
+/// Waits until the POP has a path to each other host, which needs it to be running.
+async fn check_paths(host: &Host, targets: &[Target], mesh: &Mesh) -> Result<()> {
+    let peers = BTreeSet::from_iter(targets.iter().map(|target| target.host.as_str()));
+    let began = Instant::now();
+    loop {
+        let is_late = began.elapsed() >= PATH_TIMEOUT;
+        let known = match paths::fetch_peers(mesh, &host.settings.id).await {
+            Ok(known) => known,
+            Err(error) if is_late => {
+                anyhow::bail!("this host's POP does not report its paths: {error:#}")
+            }
+            Err(_) => Vec::new(),
+        };
+        let linked = known.iter().filter(|peer| peer.primary.is_some());
+        if peers.is_subset(&linked.map(|peer| peer.peer.as_str()).collect()) {
+            return Ok(());
+        }
+        ensure!(
+            !is_late,
+            "the other hosts do not reach this one: admit UDP {} and {} from them in its firewall, \
+             then run both commands again",
+            host.port(Port::Overlay),
+            host.port(Port::AppsOverlay)
+        );
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn install_proxy_files(host: &Host, file: &HostFile) -> Result<()> {
+    let home = host.layout.home(Role::Proxy);
+    let install = |(name, text): (&String, &String)| {
+        write_new(host, Some(Role::Proxy), &home.join(name), text)
+    };
+    file.proxy.iter().try_for_each(install)
+}
+
+/// Writes a secret file unless it exists.
+fn write_new(host: &Host, owner: Option<Role>, path: &Path, text: &str) -> Result<()> {
+    match path.exists() {
+        true => host.layout.give(owner, path),
+        false => host.layout.write(owner, path, text, 0o600),
+    }
+}
+
+async fn install_keys(run: &mut Run<'_>, file: &HostFile, printer: &Printer) -> Result<()> {
+    let host = run.host.clone();
+    let layout = &host.layout;
+    let lacks = |role| !host.identity_file(role).exists();
+    layout.write(None, &layout.ca(None), &file.ca, 0o644)?;
+    for role in host.roles().filter(|it| it.node().is_some() && lacks(Some(*it))) {
+        let id = &host.settings.id;
+        let token = file.tokens.get(&role).with_context(|| {
+            format!(
+                "another machine has joined as {id}, and this one lacks its keys: if that one is \
+                 gone, run `meshctl hosts remove {id}`, and then both commands again"
+            )
+        })?;
+        let joined = join(&token.parse()?, &new_key()?).await;
+        let joined = joined.context("run `meshctl hosts add` again, for new tokens")?;
+        host.install_identity(Some(role), &file.ca, &joined.pem)?;
+        printer.hint(&format!("received a mesh certificate for {}", role.unit()));
+    }
+    // Only now, so that a file with expired tokens leaves no such key behind.
+    if let Some(key) = &file.ca_key {
+        write_new(&host, Some(Role::Signer), &layout.ca_key(), key)?;
+        write_new(&host, Some(Role::Signer), &layout.ca(Some(Role::Signer)), &file.ca)?;
+    }
+    if let Some(pem) = file.operator.as_ref().filter(|_| lacks(None)) {
+        host.install_identity(None, &file.ca, pem)?;
+    }
+    if let Some(key) = &file.recovery {
+        write_new(&host, None, &crate::recovery::key::public_path(layout), key)?;
+    }
+    install_proxy_files(&host, file)?;
+    let Some(desk) = file.desk.as_ref().filter(|_| !layout.config(Role::Desk).exists()) else {
+        return Ok(());
+    };
+    for (name, text) in &desk.named {
+        write_new(&host, Some(Role::Desk), &layout.home(Role::Desk).join(name), text)?;
+    }
+    if let Some(text) = &desk.environment {
+        write_new(&host, None, &layout.environment_file(Role::Desk), text)?;
+    }
+    host.install_identity(Some(Role::Desk), &file.ca, &desk.identity)?;
+    run.replace_config(Some(Role::Desk), &desk.config)
+}
+
+fn describe_firewalls(host: &Host, targets: &[Target]) -> String {
+    let addresses =
+        BTreeSet::from_iter(targets.iter().map(|it| meshctl_client::sites::host_of(&it.address)));
+    let own = firewall_text(&firewall(host))
+        .replace("Your firewall", &format!("The firewall of {}", host.settings.id));
+    format!(
+        "{own}Your other hosts are {}. Their firewalls must admit from {}:\n{}",
+        Vec::from_iter(addresses).join(", "),
+        host.settings.addresses().advertised(),
+        describe_ports(targets.iter())
+    )
+}
+
+/// Returns a line for each host.
+fn describe_ports<'a>(targets: impl Iterator<Item = &'a Target>) -> String {
+    let mut hosts = BTreeMap::<&str, Vec<String>>::new();
+    for target in targets {
+        hosts.entry(&target.host).or_default().push(target.port());
+    }
+    hosts.iter().map(|(host, ports)| format!("  {host}: {}\n", ports.join(", "))).collect()
+}

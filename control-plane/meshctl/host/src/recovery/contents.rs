@@ -1,0 +1,293 @@
+//! Which files of a host go into its backup.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result};
+use rustix::fs::{Mode, OFlags};
+use tar::{EntryType, Header};
+use toml::Value;
+
+use super::archive::{self, Writer};
+use super::{Other, acl, key};
+use crate::config::{Certificate, Host, Layout, Role};
+
+/// A larger file beside `host.toml`, or one that a configuration names, is neither a key nor a setting.
+const SETTING_BYTES_MAX: u64 = 8 << 20;
+/// The lists of learned hosts, which would lead a restored host to the old ones.
+const CACHES: [&str; 3] = ["members.json", "control-nodes.json", "pops.json"];
+
+/// A service's configuration, read only for its paths.
+pub(crate) struct Config {
+    table: Value,
+    dir: PathBuf,
+}
+
+impl Config {
+    pub(crate) fn read(layout: &Layout, role: Role) -> Result<Self> {
+        let path = layout.config(role);
+        let text = Layout::read_owned(&path)?;
+        let table = toml::from_str(&text)
+            .map_err(|error| meshctl_client::excerpt::toml_error(&text, &error));
+        let table =
+            table.with_context(|| format!("{} is not valid: correct it", path.display()))?;
+        Ok(Self { table, dir: path.parent().map(Path::to_owned).unwrap_or_default() })
+    }
+
+    /// Returns the value of a key such as `apps.prompts`, or the first of its list.
+    fn text(&self, key: &str) -> Option<&str> {
+        let value = key.split('.').try_fold(&self.table, |table, name| table.get(name))?;
+        value.get(0).unwrap_or(value).as_str()
+    }
+
+    /// Returns `None` for a URL.
+    pub(crate) fn path(&self, key: &str, default: &str) -> Option<PathBuf> {
+        let text = self.text(key).unwrap_or(default);
+        (!text.is_empty() && !text.contains("://")).then(|| self.dir.join(text))
+    }
+
+    fn absolute_paths(&self) -> Vec<PathBuf> {
+        let mut paths = Vec::new();
+        let mut values = vec![&self.table];
+        while let Some(value) = values.pop() {
+            match value {
+                Value::Table(table) => values.extend(table.values()),
+                Value::Array(list) => values.extend(list),
+                Value::String(text) if text.starts_with('/') => paths.push(text.into()),
+                _ => {}
+            }
+        }
+        paths
+    }
+}
+
+pub(crate) struct Contents<'a> {
+    host: &'a Host,
+    pub(crate) others: Vec<Other>,
+    pub(crate) left_out: Vec<String>,
+    /// What the mesh's and desk's own backups replace, the backups themselves, and the copy of the certificate.
+    excluded: Vec<PathBuf>,
+    pop_data: Vec<PathBuf>,
+    /// The user and group of each service's directory.
+    owners: Vec<(Role, u32, u32)>,
+}
+
+impl<'a> Contents<'a> {
+    /// `stores` are the places of the mesh's recordings.
+    pub(crate) fn find(host: &'a Host, stores: &[String], target: Option<&Path>) -> Result<Self> {
+        let layout = &host.layout;
+        host.roles().try_for_each(|role| layout.check_home(role))?;
+        let owner = |role| layout.home(role).metadata().ok().map(|it| (role, it.uid(), it.gid()));
+        let mut contents = Self {
+            host,
+            others: Vec::new(),
+            left_out: Vec::new(),
+            excluded: target
+                .map(Path::to_owned)
+                .into_iter()
+                .chain([super::home(layout), layout.sip_certificate()])
+                .collect(),
+            pop_data: Vec::new(),
+            owners: host.roles().filter(|_| layout.is_system()).filter_map(owner).collect(),
+        };
+        for role in host.roles().filter(|role| *role != Role::Signer) {
+            contents.read_config(role, &Config::read(layout, role)?);
+        }
+        if let Certificate::Files { cert, key } = &host.settings.certificate {
+            [cert, key].into_iter().for_each(|path| contents.add_file(path, false));
+        }
+        for store in stores {
+            match Path::new(store.trim_start_matches("file://")) {
+                dir if dir.is_dir() => contents.add_other(dir, false),
+                _ if store.starts_with("s3://") => {
+                    contents.left_out.push(format!("recordings in {store}"));
+                }
+                _ => {
+                    contents.left_out.push(format!("recordings in {store}, which this host lacks"))
+                }
+            }
+        }
+        Ok(contents)
+    }
+
+    fn read_config(&mut self, role: Role, config: &Config) {
+        let home = self.host.layout.home(role);
+        match role {
+            Role::Control => self.excluded.extend(config.path("node.data_dir", "")),
+            Role::Pop | Role::Member(_) => {
+                let data = config.path("pop.data_dir", "").filter(|data| !data.starts_with(&home));
+                for dir in data.iter().chain(&config.path("apps.prompts", "")) {
+                    self.add_other(dir, false);
+                }
+                self.pop_data.push(config.path("pop.data_dir", "").unwrap_or(home.join("data")));
+            }
+            Role::Desk => {
+                self.excluded
+                    .extend(config.path("files", "files").into_iter().chain([home.join("files")]));
+                for database in
+                    config.path("database", "").into_iter().chain([home.join("desk.sqlite")])
+                {
+                    let file = |end| format!("{}{end}", database.display()).into();
+                    self.excluded.extend::<[PathBuf; 3]>(["", "-wal", "-shm"].map(file));
+                }
+                if let Some(model) = config.path("engines.embeddings.path", "") {
+                    let weights = model.join("model.safetensors");
+                    self.left_out.push(format!("{}: see `desk model fetch`", weights.display()));
+                    self.excluded.push(weights);
+                }
+                self.excluded.push(home.join("model/model.safetensors.partial"));
+            }
+            Role::Signer | Role::Gateway | Role::Proxy => {}
+        }
+        config.absolute_paths().iter().for_each(|path| self.add_file(path, role == Role::Desk));
+    }
+
+    /// Adds a file that a setting names, unless it is among the host's own.
+    fn add_file(&mut self, path: &Path, is_for_desk: bool) {
+        let layout = &self.host.layout;
+        let is_own = path.parent() == Some(layout.root())
+            || self.host.roles().any(|role| path.starts_with(layout.home(role)));
+        match path.metadata().ok().filter(|found| found.is_file() && !is_own) {
+            Some(_) if self.excluded.iter().any(|excluded| excluded == path) => {}
+            Some(found) if found.len() <= SETTING_BYTES_MAX => self.add_other(path, is_for_desk),
+            Some(_) => {
+                self.left_out.push(format!("{}, which is larger than 8 MiB", path.display()))
+            }
+            None => {}
+        }
+    }
+
+    fn add_other(&mut self, path: &Path, is_for_desk: bool) {
+        let is_plain = path.strip_prefix("/").is_ok_and(archive::is_plain);
+        if let Some(known) = self.others.iter_mut().find(|other| other.path == path) {
+            known.is_for_desk |= is_for_desk;
+        } else if is_plain && !self.host.layout.root().starts_with(path) {
+            let desk = self.owners.iter().find(|(role, ..)| *role == Role::Desk);
+            let has_acl_for_desk =
+                desk.is_some_and(|(_, user, _)| acl::is_shared_with(path, *user));
+            self.others.push(Other { path: path.to_owned(), is_for_desk, has_acl_for_desk });
+        } else {
+            let path = path.display();
+            self.left_out.push(format!("{path}, which has .. in its path or contains host.toml"));
+        }
+    }
+
+    pub(crate) fn write(&mut self, writer: &mut Writer<'_, impl Write>) -> Result<()> {
+        let layout = &self.host.layout;
+        for path in list(layout.root())? {
+            let name = path.file_name().unwrap_or_default();
+            let is_setting =
+                path.metadata().is_ok_and(|it| it.is_file() && it.len() <= SETTING_BYTES_MAX);
+            let is_backup = path.extension().is_some_and(|end| end == "backup");
+            // The manifest has the settings.
+            if is_setting && !is_backup && name != key::PRIVATE && path != layout.settings() {
+                self.add_tree(writer, &Path::new("root").join(name), &path)?;
+            }
+        }
+        for role in self.host.roles() {
+            self.add_tree(writer, &Path::new("home").join(role.name()), &layout.home(role))?;
+        }
+        for other in self.others.clone() {
+            self.add_parents(writer, &other)?;
+            self.add_tree(writer, &other.entry(), &other.path)?;
+        }
+        Ok(())
+    }
+
+    fn add_parents(&self, writer: &mut Writer<'_, impl Write>, other: &Other) -> Result<()> {
+        for (entry, dir) in other.entry().ancestors().zip(other.path.ancestors()).skip(1) {
+            let Ok(found) = dir.metadata() else { continue };
+            let mut header = self.header(&found)?;
+            // The archive has no sticky bit, without which anybody could replace the files.
+            header.set_mode(found.mode() & 0o775);
+            writer.add(entry, header, io::empty())?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn add_tree(
+        &mut self,
+        writer: &mut Writer<'_, impl Write>,
+        entry: &Path,
+        top: &Path,
+    ) -> Result<()> {
+        let mut paths = vec![top.to_owned()];
+        while let Some(path) = paths.pop() {
+            if !self.is_wanted(&path, top) {
+                continue;
+            }
+            // A service could replace one of its files with a link, or with a pipe that blocks.
+            let links = if path == top { OFlags::empty() } else { OFlags::NOFOLLOW };
+            let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC | links;
+            let file = match rustix::fs::open(&path, flags, Mode::empty()) {
+                Err(rustix::io::Errno::NOENT | rustix::io::Errno::NXIO) => continue,
+                Err(rustix::io::Errno::LOOP) => {
+                    self.left_out.push(format!("{}, which is a link", path.display()));
+                    continue;
+                }
+                file => {
+                    File::from(file.with_context(|| format!("{} cannot be read", path.display()))?)
+                }
+            };
+            let found = file.metadata()?;
+            if found.is_dir() {
+                paths.extend(list(&path)?.into_iter().rev());
+            }
+            if found.is_dir() || found.is_file() {
+                let name = entry.join(path.strip_prefix(top)?);
+                let added = writer.add(&name, self.header(&found)?, file);
+                added.with_context(|| format!("{} cannot be copied", path.display()))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn is_wanted(&self, path: &Path, top: &Path) -> bool {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let is_elsewhere = self.others.iter().any(|other| other.path == path)
+            || self.excluded.iter().any(|excluded| excluded == path);
+        // The rest of a POP's data is fetched again, or would be sent twice.
+        let mut pop_data = self.pop_data.iter().filter(|data| data.starts_with(top));
+        let is_record = pop_data.find_map(|data| path.strip_prefix(data).ok()).is_none_or(|path| {
+            path.to_string_lossy().starts_with("cdr")
+                || path.starts_with("copies")
+                || path.starts_with("apps/recordings")
+                || Path::new("apps").starts_with(path)
+        });
+        let is_transient = name == "lost+found"
+            || name.ends_with(".new")
+            || CACHES.iter().any(|cache| name.ends_with(cache));
+        (path == top || !is_elsewhere) && is_record && !is_transient
+    }
+
+    fn header(&self, found: &Metadata) -> io::Result<Header> {
+        let mut header = archive::header(if found.is_dir() { 0 } else { found.len() });
+        if found.is_dir() {
+            header.set_entry_type(EntryType::Directory);
+        }
+        header.set_mode(found.mode() & 0o777);
+        header.set_mtime(found.mtime().max(0).unsigned_abs());
+        for (role, uid, gid) in &self.owners {
+            if *uid == found.uid() && *uid != 0 {
+                header.set_username(role.user())?;
+            }
+            if *gid == found.gid() && *gid != 0 {
+                header.set_groupname(role.user())?;
+            }
+        }
+        Ok(header)
+    }
+}
+
+/// Returns the sorted paths in a directory, which may be missing.
+pub(crate) fn list(dir: &Path) -> Result<Vec<PathBuf>> {
+    let read = || fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>();
+    let mut paths = match read() {
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        paths => paths.with_context(|| format!("{} cannot be listed", dir.display()))?,
+    };
+    paths.sort();
+    Ok(paths)
+}

@@ -1,0 +1,93 @@
+//! Copies of desk's erasures and journal beside the backups, so that a restore repeats those that came later.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use mesh_storage::seal::PublicKey;
+use meshctl_client::table::Printer;
+
+use super::archive::{self, ERASURE, Progress, Writer};
+use super::contents::{Config, list};
+use super::key::RecoveryKey;
+use super::target::Target;
+use crate::config::{Host, Layout, Role};
+
+/// A folder of desk's files, and what an error calls one file.
+const LISTS: [(&str, &str); 2] = [("erasures", "erasure"), ("journal", "change")];
+
+/// Returns each list's name and directory. Files in a bucket outlive the host anyway.
+pub(crate) fn directories(layout: &Layout) -> Vec<(&'static str, PathBuf)> {
+    let files =
+        Config::read(layout, Role::Desk).ok().and_then(|config| config.path("files", "files"));
+    files.iter().flat_map(|files| LISTS.map(|(name, _)| (name, files.join(name)))).collect()
+}
+
+/// Several meshes may share a target.
+fn folder(list: &str, key: &PublicKey) -> String {
+    format!("{list}-{}", key.id())
+}
+
+/// Unfinished files have a dot.
+fn is_id(name: &str) -> bool {
+    name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+}
+
+/// Copies the files that the target lacks, including those that are added meanwhile.
+pub(crate) fn copy(host: &Host, key: &PublicKey, target: &Target) -> Result<()> {
+    let mut outcome = Ok(());
+    for (name, dir) in directories(&host.layout).into_iter().filter(|_| host.has(Role::Desk)) {
+        outcome = outcome.and(copy_list(host, key, target, &dir, &folder(name, key)));
+    }
+    outcome
+}
+
+fn copy_list(
+    host: &Host,
+    key: &PublicKey,
+    target: &Target,
+    dir: &Path,
+    folder: &str,
+) -> Result<()> {
+    let printer = Printer::silent();
+    let mut copied = std::collections::BTreeSet::from_iter(target.list(folder)?);
+    loop {
+        let paths = list(dir)?;
+        let ids = paths.iter().filter_map(|path| path.file_name()?.to_str());
+        let missing: Vec<&str> = ids.filter(|id| is_id(id) && !copied.contains(*id)).collect();
+        if missing.is_empty() {
+            return Ok(());
+        }
+        for id in missing {
+            let mut writer =
+                Writer::new(target.create(&format!("{folder}/{id}"))?, ERASURE, key, &printer)?;
+            let path = dir.join(id);
+            ensure!(!path.is_symlink(), "{} is a link: remove it", path.display());
+            writer.add_bytes(id, &meshctl_client::text::read_bytes(&path)?)?;
+            let written = writer.finish(&host.tls_files(None)).and_then(|mut file| file.finish());
+            written.with_context(|| target.failed("written"))?;
+            copied.insert(id.to_owned());
+        }
+    }
+}
+
+/// Verifies the target's lists, and puts each below the private directory `to`.
+pub(crate) fn fetch(target: &Target, key: &RecoveryKey, to: &Path) -> Result<()> {
+    let printer = Printer::silent();
+    for (list, what) in LISTS {
+        let folder = folder(list, key.private.public());
+        let to = to.join(list);
+        for id in target.list(&folder)?.iter().filter(|id| is_id(id)) {
+            let name = format!("{folder}/{id}");
+            let unpack =
+                |source| archive::unpack(source, ERASURE, key, &to, &mut Progress::new(&printer));
+            target.read(&name).and_then(unpack).with_context(|| {
+                format!(
+                    "the {what} {}/{name} is refused, and nothing was changed. Use another copy of it, or \
+                     delete it and repeat that {what} yourself",
+                    target.url
+                )
+            })?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,126 @@
+//! The outcome of the daily backups, for their schedule and for the doctor.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use jiff::{Timestamp, ZonedDateTime};
+use mesh_host::diagnosis::Finding;
+use meshctl_client::values::span;
+use serde::{Deserialize, Serialize};
+
+use crate::config::{Layout, Role, Settings};
+
+/// The local hour from which each day's backup is due.
+const HOUR: i8 = 3;
+/// A day, and time for a slow backup and some hourly attempts.
+const OVERDUE_SECONDS: u64 = 30 * 3_600;
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Status {
+    to: String,
+    /// When the last complete backup began, in Unix seconds.
+    pub(crate) taken_at: Option<i64>,
+    /// Why the last run failed.
+    pub(crate) error: Option<String>,
+}
+
+fn path(layout: &Layout) -> PathBuf {
+    super::home(layout).join("status.toml")
+}
+
+impl Status {
+    /// A missing or damaged record, or one of another target, makes a backup due.
+    pub(crate) fn load(layout: &Layout, to: &str) -> Self {
+        let text = meshctl_client::text::read(&path(layout)).unwrap_or_default();
+        let stored = toml::from_str(&text).ok().filter(|stored: &Self| stored.to == to);
+        stored.unwrap_or_else(|| Self { to: to.to_owned(), ..Self::default() })
+    }
+
+    pub(crate) fn save(&self, layout: &Layout) -> Result<()> {
+        layout.write(None, &path(layout), &toml::to_string(self)?, 0o600)
+    }
+
+    pub(crate) fn is_due(&self, now: &ZonedDateTime) -> bool {
+        let today = now.with().time(jiff::civil::time(HOUR, 0, 0, 0)).build();
+        let last = today.and_then(|at| if at > *now { at.yesterday() } else { Ok(at) });
+        let period = last.map(|last| last.timestamp().as_second()..=now.timestamp().as_second());
+        !self.taken_at.zip(period.ok()).is_some_and(|(at, period)| period.contains(&at))
+    }
+}
+
+/// Returns why the loss of this host would lose its backups too. Only the first host is expected to have any.
+pub fn find_risk(layout: &Layout, settings: &Settings) -> Option<String> {
+    let Some(backup) = &settings.backup else {
+        return settings.endpoints.is_empty().then(|| "daily backups are off".to_owned());
+    };
+    let device = |path: &Path| Some(path.metadata().ok()?.dev());
+    let is_shared = device(Path::new(&backup.to))? == device(&layout.home(Role::Control))?;
+    is_shared.then(|| format!("{} is on the same file system as the data", backup.to))
+}
+
+/// What the doctor knows about the daily backups of the host on which it runs.
+#[derive(Serialize)]
+pub struct Facts {
+    pub pop: String,
+    status: Status,
+    /// The time since the last backup, or else since the settings changed.
+    age_seconds: u64,
+}
+
+impl Facts {
+    pub fn gather(layout: &Layout) -> Option<Self> {
+        let settings = Settings::load(layout).ok()??;
+        let status = Status::load(layout, &settings.backup?.to);
+        let changed =
+            || Timestamp::try_from(layout.settings().metadata().ok()?.modified().ok()?).ok();
+        let since = status.taken_at.or_else(|| Some(changed()?.as_second()))?;
+        let age_seconds = Timestamp::now().as_second().saturating_sub(since).max(0).unsigned_abs();
+        Some(Self { pop: settings.id, status, age_seconds })
+    }
+
+    pub fn last_backup_age_seconds(&self) -> Option<u64> {
+        self.status.taken_at.map(|_| self.age_seconds)
+    }
+
+    pub fn judge(&self) -> Option<Finding> {
+        let Status { to, taken_at, error } = &self.status;
+        let last = match taken_at {
+            Some(_) => format!("the last backup to {to} is {} old", span(self.age_seconds)),
+            None => format!("there is no backup in {to} yet"),
+        };
+        let finding = match error {
+            Some(error) => Finding::new(
+                "backup_failed",
+                "This host's backup failed, so a restore would lose data or undo erasures.",
+                "Correct the cause above, and run `meshctl backup`.",
+            )
+            .because(error.clone()),
+            None if self.age_seconds > OVERDUE_SECONDS => Finding::new(
+                "backup_overdue",
+                "This host's daily backup has not run.",
+                "Run `meshctl up`, which starts its timer. If it is running, see `journalctl -u voxmesh-backup`.",
+            ),
+            None => return None,
+        };
+        Some(finding.because(last).at(&self.pop))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_backup_is_due_after_three_each_night() {
+        let at = |time: &str| format!("2027-03-{time}[+01:00]").parse::<ZonedDateTime>().unwrap();
+        let taken_at = Some(at("10T15:00").timestamp().as_second());
+        let status = Status { taken_at, ..Status::default() };
+        for (now, is_due) in
+            [("10T23:00", false), ("11T02:59", false), ("11T03:00", true), ("09T12:00", true)]
+        {
+            assert_eq!(status.is_due(&at(now)), is_due, "{now}");
+        }
+        assert!(Status::default().is_due(&at("10T23:00")));
+    }
+}

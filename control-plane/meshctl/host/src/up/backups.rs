@@ -1,0 +1,190 @@
+//! What `up` does for backups: the recovery key, the schedule, and the start of a restored host.
+
+use std::convert::Infallible;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use meshctl_client::table::note;
+
+use super::services::output;
+use super::systemd::systemctl;
+use super::{Run, report, supervisor};
+use crate::config::{DailyBackup, Host, Layout, Role, Settings};
+use crate::recovery;
+
+const SERVICE: &str = "voxmesh-backup.service";
+const TRIGGERS: [&str; 2] = ["voxmesh-backup.timer", "voxmesh-backup.path"];
+/// As in the timer.
+const INTERVAL: Duration = Duration::from_secs(3_600);
+
+const HEADING: &str = "Backups";
+const KEEP: u16 = 7;
+
+#[derive(clap::Args)]
+#[group(skip)]
+pub(super) struct Flags {
+    /// Back up everything to this directory or s3://BUCKET/PREFIX each day, or stop that with `none`; a bucket's
+    /// credentials come from the AWS_* variables
+    #[arg(long, value_name = "DIR|URL", help_heading = HEADING)]
+    backup_to: Option<String>,
+    /// How many of those backups to keep [default: 7]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..), help_heading = HEADING)]
+    backup_keep: Option<u16>,
+}
+
+impl Flags {
+    pub(super) const fn has_target(&self) -> bool {
+        self.backup_to.is_some()
+    }
+
+    pub(super) fn apply(&self, settings: &mut Settings) -> Result<()> {
+        let old = settings.backup.take();
+        let keep = self.backup_keep.or(old.as_ref().map(|old| old.keep)).unwrap_or(KEEP);
+        let to = self.backup_to.clone().or(old.map(|old| old.to)).filter(|to| to != "none");
+        ensure!(to.is_some() || self.backup_keep.is_none(), "--backup-keep needs --backup-to");
+        let Some(to) = to else { return Ok(()) };
+        ensure!(
+            settings.roles.contains(&Role::Control),
+            "--backup-to is for a host with a control node, such as the first"
+        );
+        let to = meshctl_client::backup::target("--backup-to", &to)?.to_string();
+        settings.backup = Some(DailyBackup { to, keep });
+        Ok(())
+    }
+}
+
+fn backup_command(layout: &Layout) -> Result<Command> {
+    let mut command = supervisor::command(Role::Proxy)?;
+    command.arg("backup").stdin(Stdio::null());
+    if let Some(dir) = &layout.dir {
+        command.arg("--dir").arg(dir);
+    }
+    Ok(command)
+}
+
+impl Run<'_> {
+    fn has_new_backup_target(&self) -> bool {
+        let target = |host: &Host| host.settings.backup.as_ref().map(|backup| backup.to.clone());
+        let applied = self.state.applied.first().filter(|_| self.state.is_finished);
+        applied.and_then(target) != target(&self.host)
+    }
+
+    /// Tests a target that is new or named again, with the environment that the daily backup will have.
+    pub(super) fn check_backup_target(&self) -> Result<()> {
+        let backup = self.host.settings.backup.as_ref();
+        let is_due = self.is_backup_target_given || self.has_new_backup_target();
+        let Some(backup) = backup.filter(|_| is_due) else { return Ok(()) };
+        let layout = &self.host.layout;
+        let variables = std::env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
+            .filter(|(name, _)| name.starts_with("AWS_") && backup.to.starts_with("s3://"));
+        let variables: Vec<_> = variables.collect();
+        let mut command = backup_command(layout)?;
+        if layout.is_system() {
+            command.env_clear().envs(variables.clone());
+        }
+        output(command.args(["--check", "--to", &backup.to])).map_err(|error| {
+            anyhow::anyhow!("--backup-to: {}", error.to_string().trim_start_matches("meshctl: "))
+        })?;
+        if variables.iter().any(|(name, _)| name == "AWS_ACCESS_KEY_ID") {
+            let file = recovery::environment_file(layout);
+            let lines = variables.iter().map(|(name, value)| format!("{name}={value}\n"));
+            layout.write(None, &file, &String::from_iter(lines), 0o600)?;
+            self.printer.hint(&format!("stored the AWS_* variables in {}", file.display()));
+        }
+        Ok(())
+    }
+
+    /// Says what `--backup-to` has arranged.
+    pub(super) fn describe_backups(&self) -> Option<String> {
+        let Host { layout, settings } = &self.host;
+        let DailyBackup { to, keep } =
+            settings.backup.as_ref().filter(|_| self.is_backup_target_given)?;
+        if let Some(risk) = recovery::status::find_risk(layout, settings) {
+            note(&format!(
+                "warning: {risk}. Mount another machine's directory there, or use s3://"
+            ));
+        }
+        Some(format!(
+            "Backups go to {to} after 03:00 each night, and the newest {keep} are kept. The first \
+             starts at once, and `meshctl health` shows the age of the last."
+        ))
+    }
+
+    /// A joined host gets the public key from the first one.
+    pub(super) fn write_recovery_key(&self) -> Result<()> {
+        if self.host.has(Role::Signer) && self.host.settings.endpoints.is_empty() {
+            recovery::key::ensure(&self.host.layout)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn schedule_backups(&self) -> Result<()> {
+        if !self.host.layout.is_system() {
+            return Ok(());
+        }
+        let is_wanted = self.host.settings.backup.is_some();
+        for unit in TRIGGERS {
+            let has = |state| systemctl(&[state, unit]).is_ok();
+            if [has("is-enabled"), has("is-active")] != [is_wanted; 2] {
+                let verb = if is_wanted { "enable" } else { "disable" };
+                let fix = || format!("cannot {verb} {unit}: install the package voxmesh");
+                systemctl(&[verb, "--now", unit]).with_context(fix)?;
+            }
+        }
+        if is_wanted && (self.has_new_backup_target() || self.has_started) {
+            systemctl(&["start", "--no-block", SERVICE])?;
+        }
+        Ok(())
+    }
+
+    /// Brings the certificates and configurations of a backup in line with this machine.
+    pub(crate) fn adopt_restored_files(&mut self) -> Result<()> {
+        self.state.has_objects = true;
+        self.state.is_finished = true;
+        // The drop-in that gives the control node its user is no part of a backup.
+        let drop_in = Path::new(mesh_host::service::DROP_IN);
+        if self.host.layout.is_system() && self.host.has(Role::Control) && !drop_in.exists() {
+            drop_in.parent().map_or(Ok(()), |dir| mesh_host::durable::create_dir(dir, 0o755))?;
+            let text = include_str!("../../../../../deploy/control-user.conf");
+            self.host.layout.write(None, drop_in, text, 0o644)?;
+        }
+        self.write_identities()?;
+        self.write_configs()
+    }
+
+    /// Starts the services where systemd runs them, and returns what the operator does next.
+    pub(crate) async fn start_restored(&mut self) -> Result<String> {
+        if let Some(dir) = &self.host.layout.dir {
+            return Ok(format!("To start it:\n  meshctl up --dir {}", dir.display()));
+        }
+        self.converge().await?;
+        let rules = report::firewall_text(&report::firewall(&self.host));
+        Ok(format!("Voxmesh is running at {}.\n\n{}", self.host.workspace_url(), rules.trim_end()))
+    }
+}
+
+/// Does the work of the timer and the path unit for `up --dir`. The supervisor reaps these children.
+pub(super) async fn keep_schedule(host: Host) -> Infallible {
+    if host.settings.backup.is_none() {
+        return std::future::pending().await;
+    }
+    let erasures = recovery::erasure_directories(&host.layout);
+    let mut last: Option<(Instant, _)> = None;
+    loop {
+        let changed =
+            erasures.iter().filter_map(|(_, dir)| dir.metadata().ok()?.modified().ok()).max();
+        if last.is_none_or(|(at, seen)| at.elapsed() > INTERVAL || seen != changed) {
+            last = Some((Instant::now(), changed));
+            let started = backup_command(&host.layout).and_then(|mut command| {
+                Ok(command.arg("--if-due").stdout(std::io::stderr()).spawn()?)
+            });
+            if let Err(error) = started {
+                note(&format!("warning: the backup cannot be started: {error:#}"));
+            }
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}

@@ -1,0 +1,167 @@
+//! The configuration files: created as `init` and `desk init` create them, and then kept in line with the settings.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result};
+use mesh_identity::first;
+use meshctl_client::table::note;
+use proto::control::Member;
+
+use super::Run;
+use crate::config::document::{self, Update};
+use crate::config::{Layout, OPERATOR, Port, Role};
+
+const HEADER: &str =
+    "# `meshctl up` keeps the addresses and paths in this file in line with host.toml.\n";
+
+impl Run<'_> {
+    /// The services with a configuration, and `None` for meshctl.
+    pub(super) fn configured(&self) -> Vec<Option<Role>> {
+        let services = self.host.roles().filter(|role| *role != Role::Signer).map(Some);
+        services.chain(self.host.has_operator().then_some(None)).collect()
+    }
+
+    pub(super) fn config_path(&self, role: Option<Role>) -> PathBuf {
+        let layout = &self.host.layout;
+        role.map_or_else(|| layout.operator_config(), |role| layout.config(role))
+    }
+
+    /// Returns `None` if there is no file yet.
+    pub(super) fn update_of(&self, role: Option<Role>) -> Result<Option<Update>> {
+        let path = self.config_path(role);
+        if !path.exists() {
+            return Ok(None);
+        }
+        let earlier: Vec<_> = self.state.applied.iter().map(|old| old.keys(role)).collect();
+        let update = document::update(&Layout::read_owned(&path)?, &self.host.keys(role), &earlier);
+        update.map(Some).with_context(|| format!("{} is not valid: correct it", path.display()))
+    }
+
+    pub(super) fn write_configs(&mut self) -> Result<()> {
+        // Until the first files are complete, every derived key is replaced.
+        if !self.state.applied.is_empty() && !self.state.applied.contains(&self.host) {
+            self.state.applied.push(self.host.clone());
+            self.save_state()?;
+        }
+        for role in self.configured() {
+            let path = self.config_path(role);
+            match self.update_of(role)? {
+                Some(Update { text, changes, conflicts }) => {
+                    self.report_conflicts(role, &conflicts);
+                    if !changes.is_empty() {
+                        self.store(role, &text)?;
+                        self.printer.hint(&format!(
+                            "changed {}: {}",
+                            path.display(),
+                            changes.join(", ")
+                        ));
+                    }
+                }
+                None => {
+                    self.replace_config(role, &self.first_config(role)?)?;
+                    self.printer.hint(&format!("wrote {}", path.display()));
+                }
+            }
+        }
+        if self.host.has(Role::Desk) {
+            self.host.layout.give(Some(Role::Desk), &self.config_path(Some(Role::Desk)))?;
+            let _missing = std::fs::remove_file(self.first_desk_config());
+        }
+        if self.state.applied.is_empty() {
+            self.state.applied.push(self.host.clone());
+        }
+        self.save_state()
+    }
+
+    pub(super) fn report_conflicts(&self, role: Option<Role>, conflicts: &[String]) {
+        for wanted in conflicts {
+            let path = self.config_path(role);
+            note(&format!(
+                "warning: your edit in {} stays, although the settings imply {wanted}",
+                path.display()
+            ));
+        }
+    }
+
+    /// Writes a service's file from a text that may be another host's, with every derived key replaced.
+    pub(crate) fn replace_config(&mut self, role: Option<Role>, text: &str) -> Result<()> {
+        self.store(role, &document::update(text, &self.host.keys(role), &[])?.text)
+    }
+
+    pub(super) fn store(&mut self, role: Option<Role>, text: &str) -> Result<()> {
+        self.state.restart.extend(role);
+        self.save_state()?;
+        // The others are root's, so that a service cannot change its own.
+        let owner = role.filter(|role| *role == Role::Desk);
+        let mode = if owner.is_some() { 0o600 } else { 0o644 };
+        self.host.layout.create_home(role)?;
+        self.host.layout.write(owner, &self.config_path(role), text, mode)
+    }
+
+    fn first_config(&self, role: Option<Role>) -> Result<String> {
+        let host = &self.host;
+        let settings = &host.settings;
+        if role == Some(Role::Desk) {
+            return Ok(format!("{HEADER}{}", self.init_desk()?));
+        }
+        if let Some(member @ Role::Member(_)) = role {
+            let first = Layout::read_owned(&self.config_path(Some(Role::Pop)))?;
+            return document::for_member(&first, &settings.pop_id(member));
+        }
+        let node = role.and_then(|role| host.layout.of_node(role)).zip(host.identity(role)?);
+        let Some((layout, identity)) = node else { return Ok(HEADER.to_owned()) };
+        let members = [Member {
+            node_id: settings.node_id,
+            region: settings.region.clone(),
+            ..Member::default()
+        }];
+        let at = settings.addresses();
+        if role == Some(Role::Control) && !settings.endpoints.is_empty() {
+            let member =
+                |address: &String| Member { address: address.clone(), ..Member::default() };
+            let others = Vec::from_iter(settings.endpoints.iter().map(member));
+            return Ok(format!("{HEADER}{}", first::joiner(&layout, &identity, at, &others, true)));
+        }
+        if role == Some(Role::Control) {
+            return Ok(format!(
+                "{HEADER}{}",
+                first::founder(&layout, &identity, at, &members, OPERATOR)
+            ));
+        }
+        let mut text = first::pop(&layout, &identity, at, &members, first::PopOptions::default());
+        if !host.layout.is_system() {
+            // Each further thread would take another pair of ports, which a container does not publish.
+            text = text.replace("[media]\n", "[media]\nthreads = 1\n");
+        }
+        Ok(format!("{HEADER}{text}"))
+    }
+
+    /// Where `desk init` writes, so that desk.toml never exists without the derived keys.
+    fn first_desk_config(&self) -> PathBuf {
+        self.host.layout.home(Role::Desk).join("first.toml")
+    }
+
+    fn init_desk(&self) -> Result<String> {
+        let host = &self.host;
+        let settings = &host.settings;
+        let path = self.first_desk_config();
+        if !path.exists() {
+            let mut options = vec![
+                ("admin", settings.admin.clone()),
+                ("tenant", settings.tenant.clone()),
+                ("region", settings.region.clone()),
+                ("url", host.workspace_url()),
+                ("hook-url", host.hook_url()),
+                ("pop", host.socket_url("/sip")),
+                ("centre", host.socket_url("/centre/v1")),
+                ("api", format!("http://{}", host.listen(Port::Api))),
+            ];
+            options.extend(settings.country.clone().map(|country| ("country", country)));
+            let mut command = self.command(Role::Desk)?;
+            command.args(["init", "--quiet", "--config"]).arg(&path);
+            command.args(options.iter().map(|(flag, value)| format!("--{flag}={value}")));
+            super::services::output(&mut command).context("desk init failed")?;
+        }
+        Layout::read_owned(&path)
+    }
+}

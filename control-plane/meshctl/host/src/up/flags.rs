@@ -1,0 +1,392 @@
+//! The flags of `meshctl up`, and how they change the stored settings.
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::net::IpAddr;
+use std::path::{PathBuf, absolute};
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use clap::{Args, ValueEnum as _};
+use mesh_identity::first::public_address;
+use meshctl_client::values::{country, label};
+
+use crate::config::{Certificate, Detected, LETS_ENCRYPT, Layout, Port, Role, Settings};
+
+const ADDRESSES: &str = "Addresses";
+const CERTIFICATE: &str = "Certificate for browsers";
+const SITE: &str = "Site (see docs/guides/sites.md)";
+const NAMES: &str = "Names, which cannot change later";
+
+#[derive(Args)]
+#[command(after_help = "Examples:
+  meshctl up --name voice.example.com --admin you@example.com    on a server, as root
+  meshctl up --dir voxmesh --admin you@example.com               on this computer, until Ctrl-C
+
+Flags are stored in host.toml, so a later run needs only those that change. It restarts only the services
+whose configuration it changes, and keeps your edits. See docs/guides/one-server.md.")]
+pub struct Up {
+    /// DNS name or IP address at which browsers reach this host [default with --dir: localhost]
+    #[arg(long, value_parser = name)]
+    name: Option<String>,
+    /// DNS name that leads to this host alone, if --name leads to several
+    #[arg(long, value_name = "NAME", value_parser = name)]
+    host_name: Option<String>,
+    /// E-mail address of the first administrator
+    #[arg(long, value_name = "EMAIL", value_parser = email)]
+    admin: Option<String>,
+    /// The agents' country, such as DE, for national and emergency numbers
+    #[arg(long, value_parser = country)]
+    country: Option<String>,
+    /// Keep all files in DIR and run in the foreground, without root or systemd
+    #[arg(long, value_name = "DIR")]
+    pub(super) dir: Option<PathBuf>,
+    /// Check the host and show what would change, without changing anything
+    #[arg(long)]
+    pub(super) dry_run: bool,
+
+    /// Local address for calls [default: that of the default route]
+    #[arg(long, value_name = "IP", value_parser = public_address, help_heading = ADDRESSES)]
+    address: Option<IpAddr>,
+    /// Address at which others reach this host, behind NAT or in a container [default: that of --name]
+    #[arg(long, value_name = "IP", value_parser = public_address, help_heading = ADDRESSES)]
+    public: Option<IpAddr>,
+    /// Another port for a listener, such as web=8001 or sip=5080; repeatable
+    #[arg(long = "port", value_name = "NAME=PORT", value_parser = port, help_heading = ADDRESSES)]
+    ports: Vec<(Port, u16)>,
+
+    /// Order the certificate from this ACME directory [default: Let's Encrypt]
+    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = LETS_ENCRYPT,
+        value_parser = directory, group = "source", help_heading = CERTIFICATE)]
+    acme: Option<String>,
+    /// Root certificate of that directory's HTTPS server, if it is private
+    #[arg(long, value_name = "FILE", requires = "acme", help_heading = CERTIFICATE)]
+    acme_ca: Option<PathBuf>,
+    /// Agree to the CA's terms of service without a prompt
+    #[arg(long, help_heading = CERTIFICATE)]
+    accept_terms: bool,
+    /// Use your own certificate, with its chain; run `meshctl up` again after each renewal
+    #[arg(long, value_name = "FILE", requires = "key", group = "source", help_heading = CERTIFICATE)]
+    cert: Option<PathBuf>,
+    /// Key of that certificate
+    #[arg(long, value_name = "FILE", requires = "cert", help_heading = CERTIFICATE)]
+    key: Option<PathBuf>,
+    /// Serve HTTP on port 8000 to your own proxy, which ends TLS and connects from these networks
+    #[arg(long, value_name = "CIDR,…", value_delimiter = ',', value_parser = network,
+        group = "source", help_heading = CERTIFICATE)]
+    behind_proxy: Vec<String>,
+
+    /// Also use the certificate for SIP over TLS on port 5061 [default: true; false on a host from 0.4.0]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true",
+        help_heading = CERTIFICATE)]
+    sip_tls: Option<bool>,
+
+    #[command(flatten)]
+    site: SiteFlags,
+
+    #[command(flatten)]
+    pub(super) storage: super::storage::Storage,
+
+    #[command(flatten)]
+    pub(super) backups: super::backups::Flags,
+
+    /// Region of this host, such as eu [default: home]
+    #[arg(long, value_parser = label, help_heading = NAMES)]
+    region: Option<String>,
+    /// Id of this host's POP, such as fra1 [default: host1]
+    #[arg(long, value_parser = label, help_heading = NAMES)]
+    id: Option<String>,
+    /// Tenant that owns the contact centre [default: main]
+    #[arg(long, value_parser = label, help_heading = NAMES)]
+    tenant: Option<String>,
+    /// Name of the mesh [default: voxmesh]
+    #[arg(long, value_parser = label, help_heading = NAMES)]
+    mesh: Option<String>,
+}
+
+#[derive(Args)]
+pub(crate) struct SiteFlags {
+    /// POP processes on this host, for more calls than one can carry: 1 to 8 [default: 1]
+    #[arg(long, value_name = "N", help_heading = SITE)]
+    members: Option<u8>,
+    /// Site of these POPs, if other hosts belong to it too [default with --members: the host's id]
+    #[arg(long, value_parser = label, help_heading = SITE)]
+    site: Option<String>,
+}
+
+impl SiteFlags {
+    pub(crate) fn apply(&self, settings: &mut Settings) {
+        settings.members = self.members.or(settings.members);
+        settings.site = self.site.clone().or(settings.site.take());
+    }
+}
+
+impl Up {
+    /// Returns the stored settings, or the defaults, with the flags applied.
+    pub(super) fn settings(&self, stored: Option<&Settings>, layout: &Layout) -> Result<Settings> {
+        let mut settings = stored.cloned().map_or_else(|| self.first(layout), Ok)?;
+        let replace = |value: &mut String, flag: &Option<String>| {
+            *value = flag.clone().unwrap_or_else(|| value.clone());
+        };
+        replace(&mut settings.name, &self.name);
+        replace(&mut settings.admin, &self.admin);
+        replace(&mut settings.region, &self.region);
+        replace(&mut settings.id, &self.id);
+        replace(&mut settings.tenant, &self.tenant);
+        replace(&mut settings.mesh, &self.mesh);
+        settings.host_name = self.host_name.clone().or(settings.host_name);
+        settings.country = self.country.clone().or(settings.country);
+        settings.ports.extend(self.ports.iter().copied());
+        if let Some(address) = self.address {
+            settings.address = address;
+            settings.detected.remove(&Detected::Address);
+        }
+        if self.public.is_some() {
+            settings.public = self.public;
+            settings.detected.remove(&Detected::Public);
+        }
+        settings.certificate = self.certificate(&settings)?;
+        settings.sip_tls = self.sip_tls.unwrap_or(settings.sip_tls);
+        ensure!(
+            self.sip_tls != Some(true) || settings.certificate.is_local(),
+            "--sip-tls needs a certificate on this host, which has none with --behind-proxy or the name \
+             localhost: see docs/guides/sip-tls.md"
+        );
+        self.backups.apply(&mut settings)?;
+        self.site.apply(&mut settings);
+        check(&settings)?;
+        self.storage.parse()?;
+        ensure!(
+            !self.storage.is_given() || settings.roles.contains(&Role::Desk),
+            "--database and --files are for a host that runs desk"
+        );
+        // The operator may have edited host.toml, so compare with what was applied.
+        let applied = crate::config::State::load(layout)?.applied.pop().map(|host| host.settings);
+        if let Some(old) = applied.as_ref().or(stored) {
+            check_unchanged(old, &settings, layout.config(Role::Desk).exists())?;
+        }
+        Ok(settings)
+    }
+
+    fn first(&self, layout: &Layout) -> Result<Settings> {
+        let name = self.name.as_deref().or((!layout.is_system()).then_some("localhost"));
+        let name = name.context(
+            "--name is required: give this server's DNS name or IP address, or try Voxmesh \
+             without one with --dir DIR",
+        )?;
+        let admin = self.admin.as_deref();
+        Ok(Settings::new(name, admin.context("--admin is required: give your e-mail address")?))
+    }
+
+    fn certificate(&self, settings: &Settings) -> Result<Certificate> {
+        let old = &settings.certificate;
+        let usual = Certificate::default_for(&settings.name);
+        let mut new = if let Some((cert, key)) = self.cert.as_ref().zip(self.key.as_ref()) {
+            Certificate::Files { cert: absolute(cert)?, key: absolute(key)? }
+        } else if !self.behind_proxy.is_empty() {
+            Certificate::Proxy { networks: self.behind_proxy.clone() }
+        } else if let Some(url) = &self.acme {
+            ensure!(usual.is_acme(), "--acme needs a DNS name: give one with --name");
+            match old {
+                Certificate::Acme { directory, .. } if directory == url => old.clone(),
+                _ => Certificate::Acme { directory: url.clone(), ca: None, accepted_terms: false },
+            }
+        } else {
+            match old {
+                Certificate::Files { .. } | Certificate::Proxy { .. } => old.clone(),
+                Certificate::Acme { .. } if usual.is_acme() => old.clone(),
+                _ => usual,
+            }
+        };
+        if let Certificate::Acme { ca, accepted_terms, .. } = &mut new {
+            *ca = self.acme_ca.as_ref().map(absolute).transpose()?.or(ca.take());
+            *accepted_terms |= self.accept_terms;
+        }
+        Ok(new)
+    }
+}
+
+/// Checks what may also come from an edited `host.toml`.
+pub(crate) fn check(settings: &Settings) -> Result<()> {
+    let Settings { mesh, region, id, tenant, .. } = settings;
+    name(&settings.name).context("name")?;
+    settings.host_name.as_deref().map(name).transpose().context("host_name")?;
+    email(&settings.admin).context("admin")?;
+    for (key, value) in [("mesh", mesh), ("region", region), ("id", id), ("tenant", tenant)] {
+        label(value).context(key)?;
+        // Longer names are derived from them.
+        ensure!(value.len() <= 32, "--{key} is too long: use at most 32 characters");
+    }
+    settings.site.as_deref().map(label).transpose().context("site")?;
+    let most = Role::MEMBERS_MAX;
+    ensure!((1..=most).contains(&settings.members.unwrap_or(1)), "--members must be 1 to {most}");
+    ensure!(id != "ca", "--id ca is reserved for the CA's files: choose another");
+    let is_word = tenant.starts_with(|first: char| first.is_ascii_lowercase());
+    ensure!(is_word, "--tenant must begin with a letter");
+    let is_even = settings.ports.get(&Port::Media).is_none_or(|port| port.is_multiple_of(2));
+    ensure!(is_even, "--port media must be even, because RTCP takes the port after it");
+    Ok(())
+}
+
+fn check_unchanged(old: &Settings, new: &Settings, has_desk: bool) -> Result<()> {
+    for (flag, old, new) in [
+        ("mesh", &old.mesh, &new.mesh),
+        ("region", &old.region, &new.region),
+        ("id", &old.id, &new.id),
+        ("tenant", &old.tenant, &new.tenant),
+    ] {
+        ensure!(
+            old == new,
+            "--{flag} is {old}, and cannot change: certificates and objects name it"
+        );
+    }
+    ensure!(
+        old.name == new.name || new.hook_url.is_none(),
+        "--name cannot change once there are several hosts: their menus reach desk at {}",
+        old.name
+    );
+    for (flag, is_same, place) in [
+        ("--admin", old.admin == new.admin, "add users in the workspace, under Settings, Users"),
+        (
+            "--country",
+            old.country == new.country,
+            "set it in the workspace, under Settings, General",
+        ),
+        (
+            "--port desk",
+            old.ports.get(&Port::Desk) == new.ports.get(&Port::Desk),
+            "the menu's URLs name it",
+        ),
+    ] {
+        ensure!(is_same || !has_desk, "{flag} cannot change after the first run: {place}");
+    }
+    Ok(())
+}
+
+pub(super) fn ask_for_consent(settings: &mut Settings) -> Result<()> {
+    let Certificate::Acme { directory, accepted_terms: accepted @ false, .. } =
+        &mut settings.certificate
+    else {
+        return Ok(());
+    };
+    let terms = match directory.as_str() {
+        LETS_ENCRYPT => {
+            "Let's Encrypt's terms of service (https://letsencrypt.org/repository/)".into()
+        }
+        directory => format!("the terms of service that {directory} names"),
+    };
+    let other = "use your own certificate with --cert and --key";
+    ensure!(
+        io::stdin().is_terminal(),
+        "ordering a certificate means agreeing to {terms}: add --accept-terms, or {other}"
+    );
+    write!(io::stderr(), "To order a certificate, do you agree to {terms}? [y/N] ")?;
+    *accepted =
+        ["y", "yes"].contains(&meshctl_client::text::read_answer()?.trim().to_lowercase().as_str());
+    ensure!(*accepted, "nothing was changed: without that agreement, {other}");
+    Ok(())
+}
+
+pub(crate) fn name(text: &str) -> Result<String> {
+    if let Ok(ip) = public_address(text.trim_matches(['[', ']'])) {
+        return Ok(ip.to_string());
+    }
+    let is_plain = |name: &str| {
+        let is_label = |part: &str| (1..=63).contains(&part.len()) && !part.starts_with('-');
+        name.split('.').all(is_label)
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte))
+    };
+    match url::Host::parse(text.trim_end_matches('.')) {
+        Ok(url::Host::Domain(name)) if is_plain(&name) => Ok(name),
+        _ => bail!("expected a name such as voice.example.com, without https:// or a port"),
+    }
+}
+
+fn email(text: &str) -> Result<String> {
+    let is_odd = |c: char| c.is_whitespace() || c.is_control() || "<>,;\"*@/".contains(c);
+    let is_part = |part: &str| !part.is_empty() && !part.contains(is_odd);
+    let is_valid = text.split_once('@').is_some_and(|(user, host)| is_part(user) && is_part(host));
+    ensure!(is_valid && text.len() <= 254, "expected an address such as you@example.com");
+    Ok(text.to_lowercase())
+}
+
+pub(crate) fn port(text: &str) -> Result<(Port, u16)> {
+    let (name, number) = text.split_once('=').context("expected NAME=PORT, such as web=8001")?;
+    let names = Vec::from_iter(Port::value_variants().iter().map(|port| port.name())).join(", ");
+    let port = Port::from_str(name, true).map_err(|_| anyhow!("the names are {names}"))?;
+    let number = number.parse().ok().filter(|number| *number > 0);
+    Ok((port, number.context("a port is a number from 1 to 65535")?))
+}
+
+fn directory(text: &str) -> Result<String> {
+    let is_https = url::Url::parse(text).is_ok_and(|url| url.scheme() == "https");
+    ensure!(is_https, "expected the https:// URL of an ACME directory");
+    Ok(text.to_owned())
+}
+
+pub(crate) fn network(text: &str) -> Result<String> {
+    ensure!(mesh_storage::http::is_block(text), "expected a network such as 127.0.0.1/32");
+    ensure!(
+        !text.ends_with("/0"),
+        "anybody could then forge a browser's address: name your proxy's network"
+    );
+    Ok(text.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::FromArgMatches as _;
+
+    use super::*;
+
+    fn after(lines: &[&str]) -> Result<Settings> {
+        let dir = tempfile::tempdir()?;
+        let layout = Layout { dir: Some(dir.path().into()) };
+        let mut stored = None;
+        for line in lines {
+            let command = Up::augment_args(clap::Command::new("up"));
+            let words = ["up"].into_iter().chain(line.split_whitespace());
+            let up = Up::from_arg_matches(&command.try_get_matches_from(words)?)?;
+            stored = Some(up.settings(stored.as_ref(), &layout)?);
+        }
+        stored.context("no line")
+    }
+
+    const FIRST: &str =
+        "--name Voice.Example.com. --admin You@example.com --accept-terms --port sip=5080";
+
+    #[test]
+    fn omitted_flags_are_remembered() {
+        let first = after(&[FIRST]).unwrap();
+        assert_eq!((&*first.name, &*first.admin), ("voice.example.com", "you@example.com"));
+        assert!(after(&[FIRST, "", "--acme"]).unwrap() == first);
+        let own = after(&[FIRST, "--cert /a.pem --key /a.key", "--public 203.0.113.5"]).unwrap();
+        assert!(matches!(own.certificate, Certificate::Files { .. }));
+        assert_eq!(own.ports[&Port::Sip], 5080);
+    }
+
+    #[test]
+    fn consent_does_not_pass_to_another_ca() {
+        let other = after(&[FIRST, "--acme https://ca.example/dir"]).unwrap();
+        assert!(matches!(other.certificate, Certificate::Acme { accepted_terms: false, .. }));
+    }
+
+    #[test]
+    fn a_mistake_names_its_flag() {
+        for (line, expected) in [
+            ("--name https://voice.example.com", "without https://"),
+            ("--name voice.example.com:443", "or a port"),
+            ("--admin you", "--admin"),
+            ("--country XX", "--country"),
+            ("--port sipp=1", "the names are web, http, sip"),
+            ("--port media=20001", "must be even"),
+            ("--behind-proxy 0.0.0.0/0", "forge"),
+            ("--behind-proxy 127.0.0.1 --acme", "cannot be used with"),
+            ("--cert a.pem", "--key"),
+            ("--name 192.0.2.1 --acme", "needs a DNS name"),
+            ("--region eu", "--region is home"),
+            ("--behind-proxy 127.0.0.1 --sip-tls", "--sip-tls needs a certificate"),
+        ] {
+            let error = format!("{:#}", after(&[FIRST, line]).err().unwrap());
+            assert!(error.contains(expected), "{line}: {error}");
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! `meshctl up`: makes this host a complete contact centre, or brings it in line with changed settings.
+//!
+//! Every step first looks at what exists, so a run that was killed anywhere continues with the next one, and a
+//! run with nothing to do changes nothing.
+
+pub mod addresses;
+mod backups;
+mod certificate;
+mod configs;
+pub(crate) mod flags;
+pub(crate) mod hairpin;
+mod objects;
+mod preflight;
+pub(crate) mod report;
+pub mod running;
+mod services;
+pub mod storage;
+pub mod supervisor;
+mod systemd;
+
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+pub(crate) use addresses::{Occasion, settle};
+use anyhow::{Context as _, Result};
+pub use flags::Up;
+use meshctl_client::mesh::Mesh;
+use meshctl_client::table::Printer;
+pub(crate) use preflight::{check_machine, check_user};
+use rustix::fs::{FlockOperation, Mode, OFlags};
+pub(crate) use services::output;
+
+use self::supervisor::Supervisor;
+use crate::config::{Host, Layout, Role, Settings, State};
+use crate::objects::move_hooks;
+
+/// Long enough for a control node to start and elect itself on a busy host.
+const CONTROL_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(crate) struct Run<'a> {
+    pub(crate) host: Host,
+    pub(crate) state: State,
+    printer: &'a Printer,
+    /// Runs the services where systemd does not.
+    supervisor: Option<Supervisor>,
+    /// Whether a service was started or restarted.
+    has_started: bool,
+    /// Where desk's data is to move.
+    storage: storage::Storage,
+    /// `--backup-to` may come with new credentials.
+    is_backup_target_given: bool,
+    /// It has no lock, so another `up` may be running the services.
+    is_dry_run: bool,
+}
+
+pub async fn run(up: Up, printer: &Printer) -> Result<()> {
+    let layout = Layout { dir: up.dir.as_deref().map(std::path::absolute).transpose()? };
+    check_machine(&layout, up.dry_run)?;
+    let _lock = (!up.dry_run).then(|| lock(&layout)).transpose()?;
+    let stored = Settings::load(&layout)?;
+    let mut settings = up.settings(stored.as_ref(), &layout)?;
+    let state = State::load(&layout)?;
+    let is_new_name = stored.as_ref().is_none_or(|old| old.own_name() != settings.own_name());
+    let occasion =
+        if is_new_name || !state.is_finished { Occasion::First } else { Occasion::Later };
+    settle(&mut settings, occasion, printer)?;
+    let mut run = Run::new(Host { layout, settings }, printer)?;
+    run.storage = up.storage;
+    run.is_backup_target_given = up.backups.has_target();
+    run.is_dry_run = up.dry_run;
+    if up.dry_run {
+        return run.show_plan().await;
+    }
+    flags::ask_for_consent(&mut run.host.settings)?;
+    if run.supervisor.is_some() {
+        return run.in_foreground().await;
+    }
+    run.converge().await?;
+    run.wait_for_certificate().await?;
+    run.finish()
+}
+
+/// Keeps a second `up` away for as long as the result lives.
+pub(crate) fn lock(layout: &Layout) -> Result<OwnedFd> {
+    // The units' users must be able to read their configurations, whatever root's umask is.
+    rustix::process::umask(Mode::from_raw_mode(0o022));
+    layout.create_home(None)?;
+    let root = layout.root();
+    let dir = rustix::fs::open(root, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())
+        .with_context(|| format!("{} cannot be opened", root.display()))?;
+    rustix::fs::flock(&dir, FlockOperation::NonBlockingLockExclusive).ok().with_context(|| {
+        format!(
+            "another `meshctl up` is using {}: stop it first. Other commands work beside it, with \
+             --config {}",
+            root.display(),
+            layout.operator_config().display()
+        )
+    })?;
+    Ok(dir)
+}
+
+impl<'a> Run<'a> {
+    pub(crate) fn new(host: Host, printer: &'a Printer) -> Result<Self> {
+        let state = State::load(&host.layout)?;
+        let supervisor = (!host.layout.is_system()).then(|| Supervisor::new(host.layout.clone()));
+        Ok(Self {
+            host,
+            state,
+            printer,
+            supervisor,
+            has_started: false,
+            storage: <_>::default(),
+            is_backup_target_given: false,
+            is_dry_run: false,
+        })
+    }
+
+    /// Creates what is missing, changes what the settings imply, and starts or restarts the services.
+    pub(crate) async fn converge(&mut self) -> Result<()> {
+        self.check_requirements().await?;
+        self.check_backup_target()?;
+        self.host.settings.save(&self.host.layout)?;
+        self.write_identities()?;
+        self.write_recovery_key()?;
+        self.install_certificate()?;
+        self.write_configs()?;
+        let mesh = self.mesh()?;
+        for role in self.host.services().collect::<Vec<_>>() {
+            if role == Role::Desk {
+                self.create_objects(&mesh).await?;
+                self.grant_telephony(&mesh).await?;
+                self.move_storage()?;
+            }
+            self.start(role, &mesh).await?;
+        }
+        self.follow_members(&mesh).await?;
+        let is_public = self.host.settings.hook_url.is_some() && self.host.has(Role::Desk);
+        if is_public && self.supervisor.is_none() {
+            hairpin::provide(&self.host, self.printer).await?;
+            self.extend_reach(&mesh).await;
+        }
+        self.schedule_backups()?;
+        self.state.applied = vec![self.host.clone()];
+        self.save_state()
+    }
+
+    /// Lets the menus reach desk at the addresses that its name has on this machine, which may be a new one.
+    async fn extend_reach(&self, mesh: &Mesh) {
+        let url = self.host.hook_url();
+        let reach = crate::reach::entries(&url);
+        if reach.is_empty() || !self.host.has_operator() {
+            return;
+        }
+        let tenant = &self.host.settings.tenant;
+        if let Err(error) = move_hooks(tenant, [&url, &url], &reach, mesh, self.printer).await {
+            meshctl_client::table::note(&format!(
+                "warning: the menus may not reach desk: {error:#}"
+            ));
+        }
+    }
+
+    async fn in_foreground(mut self) -> Result<()> {
+        let stop = supervisor::stop_signal()?;
+        let serve = async {
+            self.converge().await?;
+            // Ending would make a container start again, and order again without any back-off.
+            if let Err(error) = self.wait_for_certificate().await {
+                meshctl_client::table::note(&format!("warning: {error:#}"));
+            }
+            self.finish()?;
+            let schedule = backups::keep_schedule(self.host.clone());
+            tokio::select! {
+                outcome = self.supervise() => outcome,
+                never = schedule => match never {},
+            }
+        };
+        let outcome = tokio::select! {
+            outcome = serve => outcome,
+            () = stop => Ok(()),
+        };
+        if let Some(supervisor) = &mut self.supervisor {
+            supervisor.stop(self.printer).await;
+        }
+        outcome
+    }
+
+    /// Keeps the services running, and does what a later `up` cannot do while this one holds the lock.
+    async fn supervise(&mut self) -> Result<()> {
+        const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
+        while let Some(supervisor) = &mut self.supervisor {
+            tokio::time::timeout(RENEWAL_INTERVAL, supervisor.run()).await.unwrap_or(Ok(()))?;
+            if let Err(error) = self.install_certificate() {
+                meshctl_client::table::note(&format!(
+                    "warning: the old certificate stays: {error:#}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn write_identities(&mut self) -> Result<()> {
+        if self.host.has(Role::Signer) {
+            self.host.create_ca()?;
+        }
+        for role in self.host.roles().map(Some).chain(self.host.has_operator().then_some(None)) {
+            if self.host.issue(role)? {
+                let whose = role.map_or_else(|| "meshctl".to_owned(), Role::unit);
+                self.printer.hint(&format!("issued a mesh certificate for {whose}"));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn mesh(&self) -> Result<Mesh> {
+        let files = self.host.tls_files((!self.host.has_operator()).then_some(Role::Pop));
+        Mesh::new(&self.host.endpoints(), files, CONTROL_TIMEOUT)
+    }
+
+    fn save_state(&self) -> Result<()> {
+        self.state.save(&self.host.layout)
+    }
+}

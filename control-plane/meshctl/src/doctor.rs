@@ -1,0 +1,106 @@
+//! `meshctl doctor`
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::{Context, Result};
+use clap::Args;
+use mesh_host::diagnosis::Finding;
+use meshctl_client::mesh::Mesh;
+use meshctl_client::table::Printer;
+use meshctl_client::trunks::failover::summarize;
+use meshctl_client::values::span;
+use meshctl_views::doctor::gather::gather;
+use meshctl_views::doctor::{Diagnosis, diagnose, name_missing, place, rules, seconds, web};
+use proto::id::CallId;
+use serde_json::json;
+
+#[derive(Args)]
+#[command(after_help = "Examples:
+  meshctl doctor
+  meshctl doctor carrier-de --since 30s
+  meshctl doctor app/support
+  meshctl doctor centre/acme
+  meshctl doctor --bundle ticket.json")]
+pub(crate) struct Doctor {
+    /// Only this POP, app node, control node (control-1), trunk, phone account, app (app/NAME), contact
+    /// centre (centre/TENANT) or call id [default: the whole mesh]
+    #[arg(value_name = "NODE|TRUNK|APP|CALL")]
+    subject: Option<String>,
+    #[command(flatten)]
+    since: Since,
+    /// Also write a support bundle for the whole mesh to this file; it has no numbers, passwords or keys
+    #[arg(long, value_name = "FILE")]
+    bundle: Option<PathBuf>,
+}
+
+#[derive(Args, Clone, Copy)]
+pub(crate) struct Since {
+    /// How far to look back, up to 1h
+    #[arg(long = "since", value_name = "DURATION", default_value = "10m", value_parser = seconds)]
+    pub(crate) seconds: u32,
+}
+
+pub(crate) async fn run(args: Doctor, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
+    let call = args.subject.as_deref().and_then(CallId::parse).map(|id| id.to_string());
+    let mut facts = gather(mesh, args.since.seconds, call).await?;
+    facts.api_tokens = meshctl_client::api_tokens::lifetimes(mesh).await;
+    facts.web = web::gather(mesh, &facts.pops).await;
+    facts.add_backups(mesh);
+    facts.subject.clone_from(&args.subject);
+    let Diagnosis { findings, is_whole } = diagnose(&facts)?;
+    if let Some(path) = &args.bundle {
+        let bundle =
+            json!({ "meshctl": env!("CARGO_PKG_VERSION"), "findings": findings, "facts": facts });
+        std::fs::write(path, format!("{bundle:#}\n"))
+            .with_context(|| format!("--bundle {} cannot be written", path.display()))?;
+    }
+    let mut text: String = findings.iter().map(describe).collect();
+    text += &name_missing(&facts);
+    let mut failover = facts.failover.clone();
+    // With one POP, no call can move.
+    failover.retain(|one| {
+        facts.pops.len() > 1 && facts.subject.as_ref().is_none_or(|it| *it == one.trunk)
+    });
+    text.extend(summarize(&failover).into_iter().map(|line| line + "\n"));
+    let notes = if facts.subject.is_none() { rules::single_points(&facts) } else { Vec::new() };
+    text += &describe_notes(&notes);
+    text += &match (findings.is_empty(), &facts.call) {
+        (true, Some(id)) => {
+            format!("Nothing found. `meshctl calls ladder {id}` shows its messages.")
+        }
+        (true, None) => format!("Nothing found in the last {}.", span(facts.seconds.into())),
+        (false, _) => "The troubleshooting guide explains each code.".to_owned(),
+    };
+    printer.done(
+        &json!({ "findings": findings, "notes": notes, "missing": facts.missing, "failover": failover }),
+        &text,
+    )?;
+    Ok(if findings.is_empty() && is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn describe(finding: &Finding) -> String {
+    let mut text = format!("{}: {}", finding.code, place(finding));
+    if finding.calls_hurt > 0 {
+        // A queue also holds chats, e-mail and voicemail.
+        let unit = if finding.code.starts_with("queue_") { "tickets" } else { "calls" };
+        text += &format!(", {unit} affected: {}", finding.calls_hurt);
+    }
+    if finding.last_seconds_ago > 0 {
+        text += &format!(", last seen {} ago", span(finding.last_seconds_ago));
+    }
+    text += &format!("\n  {}\n", finding.sentence);
+    text.extend(finding.evidence.iter().map(|line| format!("    {line}\n")));
+    if !finding.calls.is_empty() {
+        text += &format!("    calls: {}\n", finding.calls.join(" "));
+    }
+    text + &format!("  Fix: {}\n\n", finding.fix)
+}
+
+fn describe_notes(notes: &[Finding]) -> String {
+    let describe = |Finding { code, sentence, evidence, fix, .. }: &Finding| {
+        format!("  {code}: {sentence} ({})\n    {fix}\n", evidence.join("; "))
+    };
+    let notes: String = notes.iter().map(describe).collect();
+    if notes.is_empty() { notes } else { format!("What depends on one host:\n{notes}\n") }
+}

@@ -1,0 +1,146 @@
+//! What the loss or the drain of POPs would do to their calls.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use futures_util::future::try_join3;
+use meshctl_client::mesh::{Mesh, Unreachable};
+use meshctl_client::voters::{too_few_without, voters};
+use proto::control::pop_question::About;
+use proto::control::{CallsQuestion, Pop};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::poll::{MAX_AGE_MS, Missing, Poll};
+use super::{View, given, invalid, not_found};
+use crate::calls::forecast::{Forecast, expected_obstacle};
+use crate::calls::{Calls, Loss, Obstacle, fetch_calls, group_obstacles};
+
+const LOST_CALLS_MAX: usize = 20;
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct PreviewDrill {
+    /// The POP, or `site:NAME`, that would be lost or drained. Give either this or `region`.
+    pop: Option<String>,
+    /// The region that would be lost, with its control nodes.
+    region: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct DrillPreview {
+    pops: Vec<String>,
+    /// The sum of the five outcomes.
+    affected: usize,
+    survive: usize,
+    /// Calls that survive only if the carrier accepts the standby POP, which the trunk does not say.
+    conditional: usize,
+    lost: usize,
+    /// Unanswered calls, which would be tried again or fail.
+    setting_up: usize,
+    /// Calls that a silent POP has a leg of.
+    unknown: usize,
+    /// The ids of at most 20.
+    lost_calls: Vec<String>,
+    /// Without a majority of the control nodes, no call fails over.
+    majority_left: bool,
+    warnings: Vec<String>,
+    /// The calls that a drain of `pop` cannot move.
+    obstacles: Vec<Obstacle>,
+    missing: Vec<Missing>,
+}
+
+impl View for PreviewDrill {
+    const PATH: &'static str = "/v1/drills/preview";
+    const SUMMARY: &'static str =
+        "Count the calls that a failure would drop, and those that a drain cannot move";
+    type Response = DrillPreview;
+
+    async fn get(self, mesh: &Mesh) -> Result<DrillPreview> {
+        let pop = given(self.pop);
+        let region = given(self.region);
+        if pop.is_some() == region.is_some() {
+            return Err(invalid("pop", "give either pop or region"));
+        }
+        let poll = Poll::open(mesh).await?;
+        let pops = choose(&poll, pop.as_deref(), region.as_deref())?;
+        let ids: BTreeSet<&str> = pops.iter().map(|pop| pop.pop_id.as_str()).collect();
+        let nodes = poll.listed.app_nodes.iter().filter(|entry| entry.alive);
+        let nodes: Vec<Pop> = nodes.filter_map(|entry| entry.pop.clone()).collect();
+        let loss = Loss::new(ids.clone(), region.as_deref(), &nodes);
+        // Calls at other POPs are at risk only if the last app node goes. A drain is polled, so it does not ask.
+        let needs_all =
+            !nodes.is_empty() && !loss.leaves_app_node() && !pops.iter().all(|pop| pop.draining);
+        let is_read = |pop: &str| needs_all || ids.contains(pop);
+        let read = async |pop: &str| fetch_calls(&poll.mesh, pop, "", MAX_AGE_MS).await;
+        let room = About::Calls(CallsQuestion { page_size: 1, ..CallsQuestion::default() });
+        let (surveys, standbys, no_majority) = try_join3(
+            poll.each(is_read, read),
+            poll.gather::<Calls>(|pop| !is_read(pop), room),
+            majority_warning(&poll.mesh, region.as_deref()),
+        )
+        .await?;
+        let rooms = standbys.into_iter().map(|(pop, calls)| (pop, calls.takeover_room));
+        let mut rooms: BTreeMap<_, _> = rooms.collect();
+        let mut halves = Vec::new();
+        let mut obstacles = Vec::new();
+        for (id, survey) in surveys {
+            if Some(id) == pop {
+                obstacles = group_obstacles(&survey.halves, expected_obstacle);
+            }
+            halves.extend(survey.halves);
+            rooms.extend(survey.rooms);
+        }
+        let forecast = Forecast::new(halves, rooms, &loss, no_majority.is_none());
+        let tally = &forecast.tally;
+        let conditional: usize = tally.only_if.values().sum();
+        Ok(DrillPreview {
+            pops: pops.iter().map(|pop| pop.pop_id.clone()).collect(),
+            affected: tally.survive
+                + conditional
+                + tally.lost.len()
+                + tally.setting_up
+                + tally.unknown,
+            survive: tally.survive,
+            conditional,
+            lost: tally.lost.len(),
+            setting_up: tally.setting_up,
+            unknown: tally.unknown,
+            lost_calls: tally.lost.iter().take(LOST_CALLS_MAX).cloned().collect(),
+            majority_left: no_majority.is_none(),
+            warnings: forecast.warnings().chain(no_majority).collect(),
+            obstacles,
+            missing: poll.missing(),
+        })
+    }
+}
+
+fn choose<'a>(poll: &'a Poll, pop: Option<&str>, region: Option<&str>) -> Result<Vec<&'a Pop>> {
+    if let Some(site) = pop.and_then(|id| id.strip_prefix(proto::site::PREFIX)) {
+        let members =
+            Vec::from_iter(poll.pops().filter(|pop| pop.site == site && !site.is_empty()));
+        anyhow::ensure!(!members.is_empty(), invalid("pop", &format!("there is no site {site}")));
+        return Ok(members);
+    }
+    if let Some(id) = pop {
+        return Ok(vec![poll.pop(id)?]);
+    }
+    let region = region.unwrap_or_default();
+    let pops: Vec<_> = poll.pops().filter(|pop| pop.region == region).collect();
+    if pops.is_empty() {
+        let message = format!("there is no POP in region {region}");
+        return Err(not_found(message, "see `meshctl pops list`"));
+    }
+    Ok(pops)
+}
+
+async fn majority_warning(mesh: &Mesh, region: Option<&str>) -> Result<Option<String>> {
+    match voters(mesh).await {
+        Ok(voters) => Ok(region.and_then(|region| too_few_without(region, &voters))),
+        // The nodes have just answered a read that needs no leader.
+        Err(error) if error.is::<Unreachable>() => {
+            Ok(Some("The control plane has no leader now, so no call would fail over.".into()))
+        }
+        Err(error) => Err(error),
+    }
+}
