@@ -73,8 +73,13 @@ async fn pass_on(page: &Page, how: &str, name: &str, note: &str) -> Result<()> {
     fill(page, NOTE, note).await?;
     click(page, how).await?;
     fill(page, "dialog input", name).await?;
-    page.wait_for("document.querySelector('dialog [name=target]:checked:enabled')").await?;
-    page.run("document.querySelector('dialog form').requestSubmit()").await
+    // In one step: a colleague can be chosen before the presence has loaded, which may still say "offline".
+    page.wait_for(
+        "document.querySelector('dialog [name=target]:checked:enabled')
+          && [document.querySelector('dialog form').requestSubmit()]",
+    )
+    .await?;
+    page.wait_for("!document.querySelector('dialog [name=target]')").await
 }
 
 async fn let_calls_ring_during_chats(administrator: &Page) -> Result<()> {
