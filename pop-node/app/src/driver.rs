@@ -220,8 +220,9 @@ impl Driver {
                     self.centres.publish(self.node.view());
                 }
             }
-            // POPs close their links to a revoked node.
-            control::Event::Revoked(_) => {}
+            control::Event::Revoked(is_revoked) => {
+                self.node.set_revoked(is_revoked, self.clock.now());
+            }
             // Owners decide by themselves which node they listen to.
             control::Event::Lost | control::Event::Lease(_) | control::Event::CapGrants(_) => {}
         }

@@ -14,6 +14,7 @@ mod half;
 mod leg;
 mod outbound;
 mod record;
+mod revocation;
 mod rights;
 mod rooms;
 mod routing;
@@ -78,6 +79,7 @@ pub struct Node {
     fan_outs: BTreeMap<u64, FanOut>,
     ended_calls: EndedCalls,
     routing: Routing,
+    revoked_at: Option<Instant>,
     next_housekeeping: Instant,
 }
 
@@ -96,6 +98,7 @@ impl Node {
             fan_outs: BTreeMap::new(),
             ended_calls: EndedCalls::default(),
             routing: Routing::default(),
+            revoked_at: None,
             next_housekeeping: now,
         }
     }
@@ -263,6 +266,7 @@ impl Node {
             self.next_housekeeping = now + HOUSEKEEPING_INTERVAL;
             self.poll_fan_outs(now);
             self.routing.review(&mut self.shared, now);
+            self.release_waiting_callers(now);
             self.forget_taps(now);
             self.ended_calls.forget(now);
             self.halves.values_mut().for_each(|half| half.replace_recorders(&self.shared));

@@ -133,6 +133,28 @@ fn a_node_that_starts_cut_off_refuses_at_once() {
 }
 
 #[test]
+fn a_removed_node_hangs_up_only_on_waiting_callers_whose_pop_it_still_has() {
+    for (verbs, has_pop, revoked_ms, expected) in [
+        (ENQUEUE, true, 11_000, true),
+        (ENQUEUE, true, 9_000, false),
+        (ENQUEUE, false, 11_000, false),
+        ("<Pause length='60'/>", true, 11_000, false),
+    ] {
+        let mut world = cut_off(&FAR_SIDE, 0, &[], None);
+        let line = world.call(&verbs.replace("<Say>Welcome</Say>", ""));
+        world.nodes[0].set_revoked(true, world.now);
+        if !has_pop {
+            world.nodes[0].handle_link(id("fra1"), LinkState::Down, world.now);
+        }
+        world.wait(revoked_ms);
+        world.nodes[0].set_revoked(false, world.now);
+        world.wait(5_000);
+        let is_hung_up = world.received(&line).iter().any(|kind| matches!(kind, Kind::Bye(_)));
+        assert_eq!(is_hung_up, expected, "{verbs}, {has_pop}, {revoked_ms} ms");
+    }
+}
+
+#[test]
 fn agents_are_sent_to_the_majority_once_and_may_come_back() {
     let mut world = cut_off(&FAR_SIDE, 0, &[], None);
     for socket in [7, 8] {

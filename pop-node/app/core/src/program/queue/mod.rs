@@ -170,6 +170,11 @@ impl Program {
         self.queueing.is_some()
     }
 
+    pub(crate) fn awaits_offer(&self) -> bool {
+        self.saved_ticket()
+            .is_some_and(|saved| saved.is_waiting() && saved.current.state == CallState::Waiting)
+    }
+
     /// Returns the id of the ticket that the router knows.
     pub(crate) fn ticket_id(&self) -> Option<&str> {
         let saved = &self.queueing.as_ref()?.saved;
