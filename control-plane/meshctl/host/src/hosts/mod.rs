@@ -7,6 +7,7 @@ pub mod add;
 pub(crate) mod file;
 mod inventory;
 pub(crate) mod named_file;
+pub(crate) mod partner;
 mod remove;
 
 pub use add::run as add;
