@@ -64,7 +64,10 @@ async fn request(method: Method, url: &Url, payload: Payload) -> Result<()> {
     }
     let request = request.body(HttpRequestBody::from(payload.body.into_bytes()))?;
     let response = mesh_storage::http::client(TIMEOUT).execute(request).await;
-    let response = response.map_err(|error| anyhow!("{}", anyhow!(error).root_cause()))?;
+    let response = response.map_err(|error| match anyhow!(error).root_cause().to_string() {
+        why if why.contains("InvalidContentType") => anyhow!("it speaks no TLS on this port"),
+        why => anyhow!(why),
+    })?;
     ensure!(response.status().is_success(), "it has answered {}", response.status());
     Ok(())
 }

@@ -34,7 +34,7 @@ pub(super) fn title(name: &str, message: &Message) -> String {
 pub(super) fn text(message: &Message) -> String {
     let describe = |Problem { code, place, sentence, evidence, fix, .. }: &Problem| {
         if message.is_resolved {
-            return format!("No longer true of {place}: {sentence}\n\n");
+            return format!("{place}: Resolved. The problem was: {sentence}\n\n");
         }
         let evidence = String::from_iter(evidence.iter().map(|line| format!("  {line}\n")));
         format!("{place}: {sentence}\n{evidence}Fix: {fix}\nMore: meshctl docs findings#{code}\n\n")

@@ -19,7 +19,7 @@ use meshctl_client::mesh::Mesh;
 use meshctl_client::table::Printer;
 use meshctl_client::values::Read;
 use meshctl_host::notifications::fetch;
-use meshctl_host::notifications::receiver::{Receiver, web_url};
+use meshctl_host::notifications::receiver::{self, web_url};
 use proto::control::NotificationSettings;
 use serde_json::json;
 
@@ -43,10 +43,7 @@ pub(crate) async fn run(
     printer: &Printer,
 ) -> Result<ExitCode> {
     let settings = fetch(Read { local: true, ..Read::default() }, mesh).await?;
-    let mut names = Vec::new();
-    for text in &settings.receivers {
-        names.push(Receiver::parse(text)?.to_string());
-    }
+    let mut names = receiver::names(&settings.receivers);
     if !settings.heartbeat_url.is_empty() {
         let url = web_url(&settings.heartbeat_url)?;
         names.push(format!("{} (heartbeat)", url.host_str().unwrap_or_default()));

@@ -1,5 +1,6 @@
 //! The notifier's loop: it examines the mesh, delivers what is due, and writes its status and its ledgers.
 
+use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
@@ -15,7 +16,7 @@ use meshctl_client::table::note;
 use meshctl_client::{excerpt, status, text};
 use meshctl_host::config::{Host, Layout, Settings};
 use meshctl_host::connection::{self, Connection};
-use meshctl_host::notifications::receiver::Receiver;
+use meshctl_host::notifications::receiver::{Receiver, names};
 use meshctl_views::doctor::health::Health;
 use meshctl_views::doctor::place;
 use proto::control::NotificationSettings;
@@ -105,28 +106,32 @@ fn write(path: &Path, value: &impl serde::Serialize, mode: u32) -> Result<()> {
         .with_context(|| format!("{} cannot be written", path.display()))
 }
 
-/// Returns each receiver with its text.
-fn receivers(settings: &NotificationSettings) -> impl Iterator<Item = (Receiver, &String)> {
-    settings.receivers.iter().filter_map(|text| Some((Receiver::parse(text).ok()?, text)))
+/// Returns the key, name and text of each receiver.
+fn receivers(settings: &NotificationSettings) -> impl Iterator<Item = (usize, String, &String)> {
+    let named = settings.receivers.iter().zip(names(&settings.receivers));
+    named.filter_map(|(text, name)| Some((Receiver::parse(text).ok()?.key(), name, text)))
 }
 
-/// Tries the oldest message of each receiver, and returns the errors.
-async fn deliver(tracker: &mut Tracker, settings: &NotificationSettings) -> Vec<String> {
+/// Tries the oldest message of each receiver, and returns the errors by the receivers' keys.
+async fn deliver(
+    tracker: &mut Tracker,
+    settings: &NotificationSettings,
+) -> BTreeMap<usize, String> {
     let waiting = receivers(settings)
-        .filter_map(|(to, text)| Some((tracker.next_for(to.key())?.clone(), to, text)));
-    let attempts = waiting.map(|(message, to, text)| async move {
+        .filter_map(|(key, to, text)| Some((tracker.next_for(key)?.clone(), key, to, text)));
+    let attempts = waiting.map(|(message, key, to, text)| async move {
         let outcome = delivery::send(settings, text, &message).await;
-        (to, message, outcome)
+        (key, to, message, outcome)
     });
     let attempts = Vec::from_iter(attempts);
-    let mut errors = Vec::new();
-    for (to, message, outcome) in join_all(attempts).await {
+    let mut errors = BTreeMap::new();
+    for (key, to, message, outcome) in join_all(attempts).await {
         match outcome {
             Ok(()) => {
                 note(&format!("sent to {to}: {}", format::title(&settings.name, &message)));
-                tracker.handle_delivery(&message.id, to.key());
+                tracker.handle_delivery(&message.id, key);
             }
-            Err(error) => errors.push(excerpt::shorten(&format!("{to}: {error:#}"))),
+            Err(error) => _ = errors.insert(key, excerpt::shorten(&format!("{to}: {error:#}"))),
         }
     }
     errors
@@ -170,9 +175,11 @@ impl Service {
         self.publish();
         self.deliver_all().await;
         self.publish();
-        // Without a heartbeat, the outside monitor also reports that nothing is delivered.
-        if self.reach == Reach::Quorum && !self.notifier.is_failing(now) && self.heartbeat_at <= now
-        {
+        // Without a heartbeat, the outside monitor also reports that nothing is delivered. A receiver that works is
+        // told of the others instead.
+        let reaches_nobody = self.notifier.is_failing(now)
+            && self.delivery_errors.len() >= self.settings.receivers.len();
+        if self.reach == Reach::Quorum && !reaches_nobody && self.heartbeat_at <= now {
             self.send_heartbeat().await;
         }
         if let Some(mesh) = mesh.ok().filter(|_| self.renewal_at <= now) {
@@ -250,11 +257,12 @@ impl Service {
 
     async fn deliver_all(&mut self) {
         let now = Instant::now();
-        let mut errors = Vec::new();
+        let mut errors = BTreeMap::new();
         for tracker in self.notifier.sending(now).filter(|_| self.retry_at <= now) {
             errors.extend(deliver(tracker, &self.settings).await);
         }
-        let keys = Vec::from_iter(receivers(&self.settings).map(|(to, _)| to.key()));
+        let errors = Vec::from_iter(errors.into_values());
+        let keys = Vec::from_iter(receivers(&self.settings).map(|(key, ..)| key));
         if !self.notifier.handle_deliveries(&keys, !errors.is_empty(), now) {
             self.delivery_errors.clear();
         } else if !errors.is_empty() {

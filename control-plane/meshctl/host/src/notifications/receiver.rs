@@ -45,6 +45,8 @@ impl Receiver {
             let expected = "expected an https:// URL, an e-mail address, @FILE or none";
             return address.map(Self::Email).context(expected);
         }
+        let is_list = text.split(',').skip(1).any(|part| part.contains("://"));
+        ensure!(!is_list, "expected one receiver: repeat --notify for each");
         let named = [Format::Json, Format::Ntfy, Format::Slack]
             .into_iter()
             .find_map(|it| Some((it, text.strip_prefix(it.name())?.strip_prefix('+')?)));
@@ -78,6 +80,17 @@ impl fmt::Display for Receiver {
             Self::Email(address) => f.write_str(address),
         }
     }
+}
+
+/// Returns the receivers without their secrets. Those that would look alike get their place in the list.
+pub fn names(receivers: &[String]) -> Vec<String> {
+    let name = |text: &String| Receiver::parse(text).map(|it| it.to_string()).unwrap_or_default();
+    let plain = Vec::from_iter(receivers.iter().map(name));
+    let number = |(place, name): (u32, &String)| {
+        let is_ambiguous = plain.iter().filter(|other| *other == name).count() > 1;
+        if is_ambiguous { format!("{name} #{place}") } else { name.clone() }
+    };
+    (1..).zip(&plain).map(number).collect()
 }
 
 pub fn web_url(text: &str) -> Result<Url> {
@@ -115,6 +128,12 @@ mod tests {
         assert_ne!(key("https://a.example/1"), key("https://a.example/2"));
         assert_ne!(key("a@example.com"), key("b@example.com"));
         assert_eq!(key("https://me:old@a.example/1"), key("https://me:new@a.example/1"));
+    }
+
+    #[test]
+    fn receivers_at_one_host_are_numbered() {
+        let all = ["https://a/1", "slack+https://a/2", "https://a/3"].map(str::to_owned);
+        assert_eq!(names(&all), ["a (json) #1", "a (slack)", "a (json) #3"]);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use proto::control::NotificationSettings;
 use super::{Run, systemd};
 use crate::config::{Host, Role};
 use crate::notifications::fetch;
-use crate::notifications::receiver::{Receiver, email, smtp_url, web_url};
+use crate::notifications::receiver::{Receiver, email, names, smtp_url, web_url};
 
 const HEADING: &str = "Notifications, for the whole mesh (a secret can be given as @FILE)";
 const NONE: &str = "none";
@@ -29,10 +29,10 @@ pub(super) struct Flags {
     #[arg(long, value_name = "URL|EMAIL", help_heading = HEADING)]
     notify: Vec<String>,
     /// Mail server for those addresses: smtp://USER:PASSWORD@HOST:587 with STARTTLS, or smtps://
-    #[arg(long, value_name = "URL", requires = "notify", help_heading = HEADING)]
+    #[arg(long, value_name = "URL", help_heading = HEADING)]
     notify_smtp: Option<String>,
     /// Sender of those e-mails [default: the first address]
-    #[arg(long, value_name = "EMAIL", requires = "notify_smtp", help_heading = HEADING)]
+    #[arg(long, value_name = "EMAIL", help_heading = HEADING)]
     notify_from: Option<String>,
     /// Request this URL every minute, for a monitor that reports when that stops, or `none`
     #[arg(long, value_name = "URL", help_heading = HEADING)]
@@ -42,37 +42,58 @@ pub(super) struct Flags {
 /// What the flags replace in the stored settings.
 #[derive(Default)]
 pub(super) struct Change {
-    /// Without the name and the heartbeat.
-    delivery: Option<NotificationSettings>,
+    receivers: Option<Vec<String>>,
+    smtp_url: Option<String>,
+    from: Option<String>,
     heartbeat_url: Option<String>,
 }
 
-/// Replaces `@FILE` with its lines.
-fn expand(value: &str) -> Result<Vec<String>> {
-    let Some(file) = value.strip_prefix('@') else { return Ok(vec![value.to_owned()]) };
-    let text = meshctl_client::text::read(Path::new(file))?;
-    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    let lines = Vec::from_iter(lines.map(str::to_owned));
-    ensure!(!lines.is_empty(), "{file} is empty");
+/// Replaces `@FILE` with its lines, except comments. Returns each value with the place that an error names.
+fn expand(flag: &str, value: &str) -> Result<Vec<(String, String)>> {
+    let Some(file) = value.strip_prefix('@') else {
+        return Ok(vec![(flag.to_owned(), value.to_owned())]);
+    };
+    let text = meshctl_client::text::read(Path::new(file)).context(flag.to_owned())?;
+    let lines = (1..).zip(text.lines().map(str::trim));
+    let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
+    let place =
+        |(number, line): (u32, &str)| (format!("{flag}: {file} line {number}"), line.into());
+    let lines = Vec::from_iter(lines.map(place));
+    ensure!(!lines.is_empty(), "{flag}: {file} is empty");
     Ok(lines)
 }
 
-/// Returns nothing for `none`.
-fn one_url(value: &str, parse: fn(&str) -> Result<url::Url>) -> Result<String> {
-    if value == NONE {
-        return Ok(String::new());
-    }
-    let text = expand(value)?.join(" ");
-    parse(&text).map(|_| text)
+/// Returns an empty text for `none`.
+fn one_url(
+    flag: &str,
+    value: Option<&str>,
+    parse: fn(&str) -> Result<url::Url>,
+) -> Result<Option<String>> {
+    let Some(value) = value.filter(|value| *value != NONE) else {
+        return Ok(value.map(|_| String::new()));
+    };
+    let text = Vec::from_iter(expand(flag, value)?.into_iter().map(|(_, line)| line)).join(" ");
+    parse(&text).context(flag.to_owned())?;
+    Ok(Some(text))
+}
+
+fn addresses(receivers: &[String]) -> impl Iterator<Item = String> {
+    receivers.iter().filter_map(|text| match Receiver::parse(text) {
+        Ok(Receiver::Email(address)) => Some(address),
+        _ => None,
+    })
 }
 
 impl Flags {
-    pub(super) fn parse(&self) -> Result<Change> {
-        let heartbeat = self.heartbeat.as_deref().map(|value| one_url(value, web_url));
-        Ok(Change {
-            delivery: (!self.notify.is_empty()).then(|| self.parse_delivery()).transpose()?,
-            heartbeat_url: heartbeat.transpose().context("--heartbeat")?,
-        })
+    /// `known` is this host's copy of the settings, by which a missing mail server is noticed before anything changes.
+    pub(super) fn parse(&self, known: &NotificationSettings) -> Result<Change> {
+        let change = Change {
+            receivers: (!self.notify.is_empty()).then(|| self.parse_receivers()).transpose()?,
+            smtp_url: one_url("--notify-smtp", self.notify_smtp.as_deref(), smtp_url)?,
+            from: self.notify_from.as_deref().map(email).transpose().context("--notify-from")?,
+            heartbeat_url: one_url("--heartbeat", self.heartbeat.as_deref(), web_url)?,
+        };
+        change.apply(known, "").map(|_| change)
     }
 
     /// With `--dir`, the command keeps running.
@@ -86,15 +107,12 @@ impl Flags {
         }
     }
 
-    fn parse_delivery(&self) -> Result<NotificationSettings> {
+    fn parse_receivers(&self) -> Result<Vec<String>> {
         let mut receivers = Vec::new();
-        let mut first_address = None;
         for value in self.notify.iter().filter(|_| self.notify != [NONE]) {
-            for text in expand(value).context("--notify")? {
+            for (place, text) in expand("--notify", value)? {
                 ensure!(text != NONE, "--notify none must be the only --notify");
-                if let Receiver::Email(address) = Receiver::parse(&text).context("--notify")? {
-                    first_address.get_or_insert(address);
-                }
+                Receiver::parse(&text).context(place)?;
                 if !receivers.contains(&text) {
                     receivers.push(text);
                 }
@@ -104,38 +122,48 @@ impl Flags {
             receivers.len() <= RECEIVERS_MAX,
             "--notify takes at most {RECEIVERS_MAX} receivers"
         );
-        let smtp = self.notify_smtp.as_deref().map(|value| one_url(value, smtp_url));
-        let smtp_url = smtp.transpose().context("--notify-smtp")?.unwrap_or_default();
-        ensure!(
-            first_address.is_none() || !smtp_url.is_empty(),
-            "an e-mail address in --notify needs a mail server: add --notify-smtp smtp://USER:PASSWORD@HOST:587"
-        );
-        let from = self.notify_from.as_deref().map(email).transpose();
-        let from = from.context("--notify-from")?.or(first_address).unwrap_or_default();
-        Ok(NotificationSettings { receivers, smtp_url, from, ..<_>::default() })
+        Ok(receivers)
     }
 }
 
 impl Change {
     pub(super) const fn is_given(&self) -> bool {
-        self.delivery.is_some() || self.heartbeat_url.is_some()
+        self.receivers.is_some()
+            || self.smtp_url.is_some()
+            || self.from.is_some()
+            || self.heartbeat_url.is_some()
     }
 
-    fn apply(&self, old: &NotificationSettings, name: &str) -> NotificationSettings {
+    fn apply(&self, old: &NotificationSettings, name: &str) -> Result<NotificationSettings> {
         let heartbeat_url = self.heartbeat_url.as_ref().unwrap_or(&old.heartbeat_url).clone();
-        let delivery = self.delivery.as_ref().unwrap_or(old).clone();
-        let name = if delivery.receivers.is_empty() { "" } else { name };
-        NotificationSettings { name: name.to_owned(), heartbeat_url, ..delivery }
+        let receivers = self.receivers.as_ref().unwrap_or(&old.receivers).clone();
+        if receivers.is_empty() {
+            ensure!(
+                self.smtp_url.as_ref().is_none_or(String::is_empty) && self.from.is_none(),
+                "--notify-smtp and --notify-from need a receiver: add --notify EMAIL"
+            );
+            return Ok(NotificationSettings { heartbeat_url, ..<_>::default() });
+        }
+        let smtp_url = self.smtp_url.as_ref().unwrap_or(&old.smtp_url).clone();
+        let first_address = addresses(&receivers).next();
+        ensure!(
+            first_address.is_none() || !smtp_url.is_empty(),
+            "an e-mail address in --notify needs a mail server: add --notify-smtp smtp://USER:PASSWORD@HOST:587"
+        );
+        let was_default = addresses(&old.receivers).next().unwrap_or_default() == old.from;
+        let chosen = self.from.clone().or_else(|| (!was_default).then(|| old.from.clone()));
+        let from = chosen.or(first_address).unwrap_or_default();
+        let name = name.to_owned();
+        Ok(NotificationSettings { name, receivers, smtp_url, from, heartbeat_url })
     }
 
     /// Says what the flags have arranged.
     pub(super) fn describe(&self) -> Option<String> {
-        let receivers = &self.delivery.as_ref()?.receivers;
-        let shown = receivers.iter().filter_map(|text| Receiver::parse(text).ok());
-        Some(match Vec::from_iter(shown.map(|one| one.to_string())).join(", ") {
+        Some(match names(self.receivers.as_ref()?).join(", ") {
             all if all.is_empty() => "Problems are reported to nobody.".to_owned(),
             all => format!(
-                "Problems are reported to {all}. To try that:\n  meshctl notifications test"
+                "Problems are reported to {all}. Nothing has tried them yet, so send a test message:\n  \
+                 meshctl notifications test"
             ),
         })
     }
@@ -173,7 +201,8 @@ impl Run<'_> {
         let old = fetch(Read::default(), mesh)
             .await
             .context("they need a quorum, and this version on every host: see `meshctl health`")?;
-        let new = self.notifications.apply(&old, settings.name.as_ref().unwrap_or(&settings.mesh));
+        let name = settings.name.as_ref().unwrap_or(&settings.mesh);
+        let new = self.notifications.apply(&old, name)?;
         if new != old {
             objects::put(new.to_any(), &Write::default(), mesh).await?;
         }
@@ -192,18 +221,24 @@ mod tests {
             let command = Flags::augment_args(clap::Command::new("up"));
             let words = ["up"].into_iter().chain(line.split_whitespace());
             let flags = Flags::from_arg_matches(&command.try_get_matches_from(words)?)?;
-            Ok(flags.parse()?.apply(&old, "voice.example.com"))
+            flags.parse(&old)?.apply(&old, "voice.example.com")
         })
     }
 
     #[test]
     fn each_flag_replaces_only_its_part() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, "https://a.example/1\n\nops@example.com\n").unwrap();
+        std::fs::write(&file, "https://a.example/1\n\n# On call\nops@example.com\n").unwrap();
         let first = format!("--notify @{} --notify-smtp smtps://mail", file.path().display());
         let both = after(&[&first, "--heartbeat https://b.example/2", ""]).unwrap();
         assert_eq!(both.receivers, ["https://a.example/1", "ops@example.com"]);
         assert_eq!((&*both.from, &*both.heartbeat_url), ("ops@example.com", "https://b.example/2"));
+        let other = after(&[&first, "--notify me@example.com"]).unwrap();
+        assert_eq!((&*other.smtp_url, &*other.from), ("smtps://mail", "me@example.com"));
+        let rotated =
+            after(&[&first, "--notify-from a@b", "--notify-smtp smtps://new", "--notify me@c"]);
+        let rotated = rotated.unwrap();
+        assert_eq!((&*rotated.smtp_url, &*rotated.from), ("smtps://new", "a@b"));
         let off = after(&[&first, "--heartbeat https://b/2", "--notify none", "--heartbeat none"]);
         assert_eq!(off.unwrap(), NotificationSettings::default());
     }
@@ -214,6 +249,9 @@ mod tests {
             ("--notify ftp://a/secret", "--notify: expected a URL"),
             ("--notify none --notify https://a/secret", "must be the only"),
             ("--notify @/nowhere", "/nowhere"),
+            ("--notify @Cargo.toml", "Cargo.toml line 1: expected"),
+            ("--notify https://a/secret,https://b/secret", "repeat --notify"),
+            ("--notify-smtp smtps://me:secret@mail", "add --notify EMAIL"),
             ("--notify ops@example.com", "add --notify-smtp"),
             ("--notify a@b --notify-smtp smtp://me:secret/1@mail", "--notify-smtp: expected"),
             ("--notify a@b --notify-smtp smtp://mail --notify-from me", "--notify-from"),

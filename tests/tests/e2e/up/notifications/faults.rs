@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 use std::time::Instant;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use chaos::process::{Process, Signal};
 use tests::host::Host;
 use tests::peers::asterisk::Pbx;
@@ -236,6 +236,10 @@ fn long_a_receiver_is_told_of_another_that_fails() {
         site.reports("desk_unreachable", "does not answer").await?;
         let message = site.await_message(2, "notify_failing: message", Instant::now()).await?;
         assert_eq!(message["problems"][0]["code"], "notify_failing");
+        until(|| host.run(r#"grep '"is_failing":true' /run/voxmesh-notify/status.json"#)).await?;
+        run(host, &format!("meshctl up --heartbeat http://{CARRIER}:8000/heartbeat"))?;
+        let heartbeat = || site.webhook.received("get /heartbeat ").pop().map(|it| it.head);
+        until(|| heartbeat().context("no heartbeat")).await?;
 
         // In another order, neither gets a message twice or misses one.
         up([8001, 8000])?;
