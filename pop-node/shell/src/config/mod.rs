@@ -28,8 +28,10 @@ pub use callers::{ReputationConfig, StirConfig};
 use file::{File, NodeFile};
 use media::{media_addresses, media_dscp, media_ports, media_threads, opus_complexity};
 use mesh::{
-    advertise, endpoints, heir, heritage, label, location, pop_id, site, upstreams, web_url,
+    address_move, advertise, endpoints, heir, heritage, label, location, partner, pop_id, site,
+    upstreams, web_url,
 };
+pub use mesh::LocalRoutes;
 pub use phones::Phones;
 use pop_core::pop::{Advertise, InheritedAddresses, MediaAddresses};
 use pop_sip::sip::Transport;
@@ -142,6 +144,10 @@ pub struct Config {
     pub cdr_days: Option<u16>,
     /// `[pop] heir` is the POP that has our addresses when we are lost.
     pub heir: Option<PopId>,
+    /// `[pop] partner` is the other POP of an active/standby pair.
+    pub partner: Option<PopId>,
+    /// `[pop] address_move_seconds`.
+    pub address_move: std::time::Duration,
     /// With `[pop] residency`, checkpoints stay in the region.
     pub residency: bool,
     /// With `[pop] strict_residency`, they do so even if no POP there could save the call.
@@ -267,6 +273,8 @@ impl Config {
             web_url: found.ok(web_url(&file.pop)).unwrap_or_default(),
             site: found.ok(site(&file.pop)).unwrap_or_default(),
             heir: found.ok(heir(&file.pop)).flatten(),
+            partner: found.ok(partner(&file.pop)).flatten(),
+            address_move: found.ok(address_move(&file.pop)).unwrap_or_default(),
             inherit: file.inherit.iter().filter_map(|one| found.ok(heritage(one))).collect(),
             region: region.unwrap_or_default(),
             mesh: mesh.unwrap_or_default(),
@@ -324,6 +332,7 @@ impl Config {
         self.phones = phones.map(|phones| phones.read(self, found)).unwrap_or_default();
         self.check_sip_tls(found);
         self.check_inherited(found);
+        self.check_partner(found);
         self.stir.check(found);
         self.reputation.iter().for_each(|reputation| reputation.check(found));
     }

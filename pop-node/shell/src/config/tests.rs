@@ -164,6 +164,23 @@ fn an_heir_and_what_it_inherits_are_checked() {
 }
 
 #[test]
+fn a_partner_is_another_pop_with_a_port_for_each_call() {
+    let paired = GOOD.replacen("# partner = ", "partner = ", 1);
+    let config = parse(&format!("{paired}\n[apps]")).unwrap();
+    assert_eq!(config.app_node().unwrap().partner, None);
+    assert_eq!((config.partner.unwrap().as_str(), config.address_move.as_secs()), ("fra2", 30));
+    for (from, to, expected) in [
+        ("partner = \"fra2\"", "partner = \"fra1\"", "[pop] partner is this POP itself"),
+        ("# heir = ", "heir = ", "[pop] partner is set together with heir"),
+        ("\nports = ", "\nshared_port = 20000 # ", "[pop] partner is set together with [media]"),
+        ("# address_move_seconds = 30", "address_move_seconds = 0", "[pop] address_move_seconds"),
+    ] {
+        let text = parse(&paired.replacen(from, to, 1)).unwrap_err().to_string();
+        assert!(text.starts_with(expected), "{text}");
+    }
+}
+
+#[test]
 fn an_unknown_key_is_named_with_its_line() {
     let text = refusal("region = ", "regoin = ");
     assert!(text.starts_with("pop.toml line "), "{text}");
