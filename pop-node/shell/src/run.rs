@@ -106,8 +106,7 @@ pub async fn run(
     let (credentials, bound, _running) = prepare(&config)?;
     let prometheus = telemetry::install()?;
     let (status, status_in) = mpsc::channel(EVENTS_MAX);
-    let callers = Callers::start(&config, &status)?;
-    let outbox = start_outbox(&config)?;
+    let (callers, outbox) = (Callers::start(&config, &status)?, start_outbox(&config)?);
     let certificates = Certificates::start(&config.sip_certificates).map_err(Problem::from)?;
 
     // The view, as it was last seen, must be known before the first packet.

@@ -208,6 +208,10 @@ impl TakeoverHooks for TakeoverState {
         self.held.contains_key(&name)
     }
 
+    fn may_be_fenced(&self, now: Instant) -> bool {
+        !self.has_lease(now)
+    }
+
     fn is_acknowledged_by(&self, name: Name, pop: &PopId) -> bool {
         let mut standbys = self.own.get(&name).into_iter().flat_map(|own| &own.standbys);
         standbys.any(|state| state.pop == *pop && state.kept)

@@ -79,7 +79,8 @@ impl Takeover<'_> {
     pub(super) fn notice_takeover<'a>(&mut self, halves: impl Iterator<Item = &'a Owner>) {
         let mut by_pop: BTreeMap<PopId, Vec<Name>> = BTreeMap::new();
         let pair = &self.guard.pair;
-        for owner in halves.filter(|it| pair.move_reason(&it.pop, it.epoch) == MoveReason::PopLost) {
+        for owner in halves.filter(|it| pair.move_reason(&it.pop, it.epoch) == MoveReason::PopLost)
+        {
             by_pop.entry(owner.pop.clone()).or_default().push(owner.name);
         }
         for (from, names) in by_pop {

@@ -338,9 +338,7 @@ fn wanted(context: &Context, peers: &[Peer]) -> BTreeMap<(PopId, peer::Upstreams
     let addresses = higher.flat_map(|peer| {
         let addresses = peer.address.split(',').take(usize::from(PathId::UPSTREAMS_MAX));
         let addresses = addresses.map(|at| context.local_routes.route(&peer.id, at));
-        (0_u8..)
-            .zip(addresses)
-            .map(|(theirs, address)| (peer.id.clone(), theirs, address))
+        (0_u8..).zip(addresses).map(|(theirs, address)| (peer.id.clone(), theirs, address))
     });
     let paths = addresses.flat_map(|(id, theirs, address)| {
         (0..context.upstreams())

@@ -49,6 +49,7 @@ async fn list(mesh: &Mesh, printer: &Printer) -> Result<()> {
             format!("{} {}", if node.is_voter { "voter" } else { "learner" }, node.node_id)
         });
         let state = match (host.is_alive, host.is_silent) {
+            (true, false) if host.is_standby => "standby",
             (true, false) => "up",
             (true, true) => "silent",
             (false, _) => "lost",

@@ -105,6 +105,7 @@ impl World {
             self.pop(&id(at)).handle_media_event(MediaEvent::FirstPacket { leg }, now);
             self.pop(&id(at)).handle_media_event(MediaEvent::Sending { leg, is_steady: true }, now);
         }
+        self.drain();
         play(self, "wait 100ms");
     }
 
