@@ -141,7 +141,8 @@ fn routers_and_their_neighbors_are_checked() {
 fn an_heir_and_what_it_inherits_are_checked() {
     let heir = GOOD.replacen("# heir = ", "heir = ", 1);
     assert_eq!(parse(&heir).unwrap().heir.unwrap().as_str(), "fra2");
-    let own = parse(&heir.replacen("\"fra2\"", "\"fra1\"", 1)).unwrap_err().to_string();
+    let own = heir.replacen("heir = \"fra2\"", "heir = \"fra1\"", 1);
+    let own = parse(&own).unwrap_err().to_string();
     assert!(own.starts_with("[pop] heir is this POP itself; "), "{own}");
     let good =
         "[[inherit]]\npop = \"fra3\"\nsip = [\"udp:203.0.113.1:5060\"]\nmedia = \"203.0.113.1\"\n";

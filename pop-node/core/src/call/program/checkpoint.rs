@@ -97,7 +97,8 @@ impl RestoredProgram {
         resources: &mut Resources,
         now: Instant,
     ) {
-        self.kept.end_at_node(&self.node, (call_id, record), EndCause::NotMoved, resources, now);
+        let call = super::loss::DroppedCall { id: call_id, record, cause: EndCause::NotMoved };
+        self.kept.end_at_node(&self.node, &call, resources, now);
     }
 
     pub(in crate::call) fn is_bridged(&self) -> bool {

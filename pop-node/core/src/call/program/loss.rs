@@ -13,6 +13,12 @@ use super::{Program, SavedProgram, age_ms};
 use crate::call::{Input, SipInput, Turn};
 use crate::resources::{EndCause, Record, Resources};
 
+pub(super) struct DroppedCall<'a> {
+    pub(super) id: CallId,
+    pub(super) record: &'a Record,
+    pub(super) cause: EndCause,
+}
+
 fn to_bye(cause: EndCause) -> Kind {
     let status = Status::SERVICE_UNAVAILABLE.into();
     Kind::Bye(CallBye { status, reason: cause.name().to_owned(), ..CallBye::default() })
@@ -42,8 +48,8 @@ impl Program {
             resources.close_link(link);
         }
         if !is_told && self.screening.is_none() {
-            let call = (turn.half.call_id, &turn.half.record);
-            self.kept.end_at_node(&self.node.id, call, cause, resources, turn.now);
+            let call = DroppedCall { id: turn.half.call_id, record: &turn.half.record, cause };
+            self.kept.end_at_node(&self.node.id, &call, resources, turn.now);
         }
     }
 }
@@ -53,14 +59,13 @@ impl SavedProgram {
     pub(super) fn end_at_node(
         &self,
         last: &PopId,
-        call: (CallId, &Record),
-        cause: EndCause,
+        call: &DroppedCall<'_>,
         resources: &mut Resources,
         now: Instant,
     ) {
         let (call_id, record) = match &self.parent {
             Some(parent) => (parent.name.call_id, &parent.record),
-            None => call,
+            None => (call.id, call.record),
         };
         let nodes = find_reachable_nodes(&self.app, resources);
         let node = nodes.into_iter().min_by_key(|id| id != last);
@@ -77,7 +82,7 @@ impl SavedProgram {
         let key = resources.ids.new_key();
         let link = resources.open_stream(key, node);
         resources.send(&link, Kind::Setup(Box::new(setup)));
-        resources.send(&link, to_bye(cause));
+        resources.send(&link, to_bye(call.cause));
         resources.close_link(link);
         resources.index.forget(key);
     }

@@ -315,7 +315,11 @@ fn a_pop_that_was_only_paused_leaves_its_calls_without_a_word() {
     let mut world = talking(LOCAL_CALL);
     play(&mut world, "dies fra1");
     world.end_epoch("fra1", true);
-    let woken = play(&mut world, "wakes fra1; wait 1s");
+    let before = world.trace.len();
+    play(&mut world, "wakes fra1");
+    world.drain();
+    play(&mut world, "wait 1s");
+    let woken = &world.trace[before..];
     assert!(woken.contains("fra1 media: close") && !woken.contains("fra1 ->"), "{woken}");
     assert!(world.pops[&id("fra1")].is_standby());
     world.hear_all("iad1");
