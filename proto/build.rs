@@ -56,9 +56,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".voxmesh.call.v1.TransferMessage.kind.join")
         .boxed(".voxmesh.call.v1.TransferMessage.kind.joined")
         .boxed(".voxmesh.call.v1.Checkpoint.kept_record")
-        .boxed(".voxmesh.call.v1.Checkpoint.sdes")
-        // They have keys.
-        .skip_debug([".voxmesh.call.v1.WebRtcState", ".voxmesh.call.v1.SdesState"])
+        // It has keys.
+        .skip_debug([".voxmesh.call.v1.WebRtcState"])
         .build_client(grpc)
         .build_server(grpc)
         .compile_fds(descriptors)?;

@@ -9,7 +9,6 @@ use proto::time::Instant;
 
 use super::agents::Agents;
 use super::external_peers::PeerResult;
-use super::fault::Verb;
 use super::figures::{self, Arrivals, AudioResult, Lost, WatchPeriod};
 use super::file::{Drill, Flow};
 use super::records;
@@ -53,18 +52,11 @@ impl RunObservations<'_> {
         self.reports.iter().find(mine)
     }
 
-    /// Returns when each drain began.
-    pub(super) fn drains(&self) -> impl Iterator<Item = Instant> {
-        let begun = super::runner::steps(&self.drill.faults).into_iter().filter(|step| !step.undo);
-        begun.zip(self.faults).filter(|(step, _)| step.fault.verb == Verb::Drain).map(|(_, at)| *at)
-    }
-
-    /// A fault other than a drain excuses calls that were under way when it began.
+    /// A fault that lasts a while excuses calls that were under way when it began.
     fn excuses(&self, placed: Instant, ended: Instant) -> bool {
         let after = self.drill.verdict.new_calls_after;
         let hit = |fault: &Instant| placed <= *fault + after && ended >= *fault;
-        let is_unplanned = |fault: &&Instant| self.drains().all(|drain| drain != **fault);
-        !after.is_zero() && self.faults.iter().filter(is_unplanned).any(hit)
+        !after.is_zero() && self.faults.iter().any(hit)
     }
 }
 
@@ -105,9 +97,6 @@ pub(super) fn run(
         if touched {
             ears.push(heard);
         }
-    }
-    if observed.drill.has_pairs() {
-        super::pairs::judge(&mut run, observed, &ears);
     }
     run.calls.extend(observed.external_peers.iter().map(|peer| peer.account.clone()));
     let external_peers = observed.external_peers.iter().filter(|peer| peer.account.touched);

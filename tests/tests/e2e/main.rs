@@ -4,7 +4,6 @@
 #![allow(clippy::indexing_slicing, clippy::print_stdout, reason = "a test may panic and speak")]
 
 mod accounts;
-mod address_commands;
 mod alerts;
 mod announce;
 mod app_nodes;
@@ -28,7 +27,6 @@ mod explain;
 mod facts;
 mod failover_proof;
 mod faults;
-mod floating;
 mod fraud;
 mod garbage;
 mod inherited;

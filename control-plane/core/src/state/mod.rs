@@ -33,7 +33,6 @@ mod links;
 mod members;
 pub(crate) mod numbers;
 mod objects;
-mod pairs;
 mod pops;
 mod porting;
 mod prices;

@@ -81,7 +81,6 @@ mod proxies;
 mod publishing;
 mod quotas;
 mod ratings;
-mod reconnections;
 mod redaction;
 mod refusals;
 mod replays;

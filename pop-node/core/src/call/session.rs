@@ -88,15 +88,13 @@ impl Session {
             Input::Far(kind) => self.handle_far(kind, turn),
             // The stream may still work, and then carries the reason.
             Input::Link(LinkInput::Lost)
-                if self.is_unconfirmed(turn.half, turn.hooks, turn.now)
-                    && !turn.may_be_at_partner() =>
+                if self.is_unconfirmed(turn.half, turn.hooks, turn.now) =>
             {
                 self.end(EndCause::LinkLost, Status::SERVICE_UNAVAILABLE, turn)
             }
             Input::Link(LinkInput::Lost) => {
                 turn.drop_link();
-                let may_return = turn.hooks.holds(Name::of(turn.half).other());
-                if self.moving.is_none() && !may_return && !turn.may_be_at_partner() {
+                if self.moving.is_none() && !turn.hooks.holds(Name::of(turn.half).other()) {
                     return self.end(EndCause::LinkLost, Status::SERVICE_UNAVAILABLE, turn);
                 }
                 self.orphaned.get_or_insert(turn.now + ORPHAN_TIMEOUT);

@@ -50,8 +50,6 @@ impl<'a> Takeover<'a> {
         self.send_declines(now);
         self.announce_rates(now);
         self.release_addresses();
-        self.remind_of_addresses(now);
-        self.yield_address(now);
         self.notice_takeovers_done(now);
         self.notice_drain();
         self.drain(now);
@@ -125,8 +123,7 @@ impl<'a> Takeover<'a> {
     /// Leaves all halves that somebody guards, without signaling, and guards none. `all` says whether the rest
     /// ends, except for the calls of `retain.rs`.
     pub(crate) fn leave_calls(&mut self, all: bool, now: Instant) {
-        let retains = all && !self.resources.is_standby;
-        let retained = if retains { self.retain_calls(now) } else { BTreeSet::new() };
+        let retained = if all { self.retain_calls(now) } else { BTreeSet::new() };
         self.resources.set_fenced(true);
         self.resources.is_returning = all;
         self.disinherit_all();
@@ -195,9 +192,6 @@ impl TakeoverState {
             self.review_half,
             self.outdated.deadline(),
             self.stop_at,
-            self.pair.deadline(),
-            self.remind_at,
-            self.lent_until,
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -206,10 +200,6 @@ impl TakeoverState {
 impl TakeoverHooks for TakeoverState {
     fn holds(&self, name: Name) -> bool {
         self.held.contains_key(&name)
-    }
-
-    fn may_be_fenced(&self, now: Instant) -> bool {
-        !self.has_lease(now)
     }
 
     fn is_acknowledged_by(&self, name: Name, pop: &PopId) -> bool {

@@ -126,10 +126,9 @@ async fn on_calls(
 ) -> Result<PopAnswer, String> {
     let query = read_calls_query(about)?;
     let is_known_form = query.only.map(|id| id.to_string()).unwrap_or_default() == about.call_id;
-    let (page, guard, partner, now) = inspect(signaling, move |pop, now| {
+    let (page, guard, now) = inspect(signaling, move |pop, now| {
         let page = if is_known_form { pop.list_calls(query) } else { CallsPage::default() };
-        let partner = pop.view().pop(pop.id()).map(|own| own.partner.clone());
-        (page, pop.guarding(), partner.filter(|id| !id.is_empty()), now)
+        (page, pop.guarding(), now)
     })
     .await?;
     let room =
@@ -147,11 +146,9 @@ async fn on_calls(
         Some(id) => sound(id, signaling, clock).await?,
         None => Value::Null,
     };
-    let document = json!({
-        "calls": calls, "sound": sound, "next_page_token": next, "takeover_room": room,
-        "partner": partner,
-    })
-    .to_string();
+    let document =
+        json!({ "calls": calls, "sound": sound, "next_page_token": next, "takeover_room": room })
+            .to_string();
     Ok(PopAnswer { document, ..PopAnswer::default() })
 }
 

@@ -179,8 +179,7 @@ fn add_standing(
         });
     }
     for (id, health) in pop.watched_trunks(now) {
-        // A standby pings nothing, so what it knows is from its time as the active POP.
-        if health.state == TrunkState::Down && !pop.is_standby() {
+        if health.state == TrunkState::Down {
             trunks.entry(id).or_default().down = Some(health.to_string());
         }
     }

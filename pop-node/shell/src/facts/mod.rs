@@ -8,7 +8,6 @@ mod crashes;
 mod desks;
 pub(crate) mod host;
 mod neighbours;
-mod pair;
 mod probe;
 mod routes;
 mod steps;
@@ -86,7 +85,6 @@ struct Sample {
     ticks: Ticks,
     unguarded: usize,
     view_is_live: bool,
-    is_opening: bool,
     unreached: Vec<String>,
 }
 
@@ -155,10 +153,9 @@ impl FactCollector {
                 pop.guarding().unguarded,
                 pop.unreached(),
                 pop.caller_counters(),
-                pair::is_opening(pop),
             )
         });
-        let Ok((counters, unguarded, unreached, callers, is_opening)) = read.await else { return };
+        let Ok((counters, unguarded, unreached, callers)) = read.await else { return };
         for (result, count) in callers.verifications {
             self.note(&format!("{STIR_PREFIX}{result}"), count);
         }
@@ -194,7 +191,6 @@ impl FactCollector {
             ticks: Ticks::read(),
             unguarded,
             view_is_live,
-            is_opening,
             unreached,
         });
     }
@@ -263,10 +259,7 @@ impl FactCollector {
         let ports = &self.config.media_ports;
         let obstacle = self.page.media.kernel_relay().err();
         let Neighbours { proxy, backup } = self.neighbours.borrow().clone();
-        let is_stuck = samples.iter().take_while(|sample| sample.is_opening).count() > 1;
         PopFacts {
-            pair: pair::collect(&self.config, is_stuck, self.page.clock.uptime()),
-            heir: pair::heir(&self.config),
             proxy,
             backup,
             media_ports: format!("{}-{}", ports.start(), ports.end()),

@@ -7,7 +7,6 @@
 
 mod checkup;
 mod execute;
-mod floating;
 mod gate;
 mod links;
 mod notice;
@@ -27,7 +26,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-pub use floating::FloatingSockets;
 pub use phones::PhoneSockets;
 use pop_core::pop::{CallStream, Pop};
 use pop_media::media::MediaEvent;
@@ -104,7 +102,6 @@ pub struct Outputs {
     pub udp: Udp,
     pub tcp: Tcp,
     pub phones: PhoneSockets,
-    pub floating: FloatingSockets,
     pub tls: SipTls,
     pub media: media::Handle,
     /// The loop needs the links to close them all.
@@ -288,7 +285,7 @@ impl Signaling {
             return Some(std::time::Instant::now());
         }
         let retry = (!self.held.is_empty()).then(|| self.clock.now() + MEDIA_RETRY);
-        let core = proto::time::earlier(self.pop.poll_timeout(), self.outputs.floating.deadline());
+        let core = self.pop.poll_timeout();
         proto::time::earlier(proto::time::earlier(core, self.publish), retry)
             .map(|at| self.clock.deadline(at))
     }
@@ -327,9 +324,6 @@ impl Signaling {
         }
         // Timers run also after other events: under load the timer alone could come late.
         let may_send = self.muted.is_none();
-        if may_send {
-            self.open_floating(now);
-        }
         if may_send && self.pop.poll_timeout().is_some_and(|at| at <= now) {
             self.pop.handle_timeout(now);
         }
@@ -357,7 +351,6 @@ impl Signaling {
                 let calls = calls.saturating_sub(kept);
                 tracing::warn!(calls, kept, "released the calls that failed over to other POPs");
             }
-            control::Event::Yielded => self.pop.retire(now),
             control::Event::Lease(until) => {
                 let until = self.clock.instant(until);
                 // A lease that was given before the pause is no longer valid.

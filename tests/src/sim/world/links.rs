@@ -139,8 +139,7 @@ impl World {
             }
             Fault::CutOff(region, loss, lasts) => {
                 self.cut_pop_off(region, loss);
-                let is_late = self.plan.mutation == Some(Mutation::LearnOfFenceLate);
-                lasts + Duration::from_secs(if is_late { 3 } else { 0 })
+                lasts
             }
             Fault::Drain(region, lasts) => {
                 self.operator.steer(region, true, self.now);

@@ -31,7 +31,6 @@ mod operation;
 pub(crate) mod page;
 mod parties;
 mod phone;
-mod reconnect;
 mod reports;
 mod review;
 mod screening;

@@ -9,7 +9,6 @@ mod hosts;
 mod image;
 mod manual;
 mod notifications;
-mod pairs;
 mod partition;
 mod server;
 mod tls;

@@ -22,7 +22,6 @@ mod media;
 mod moves;
 mod numbers;
 mod offers;
-mod pair;
 mod phone;
 mod prices;
 mod programs;
