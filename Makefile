@@ -24,8 +24,8 @@ export AWS_LC_SYS_NO_JITTER_ENTROPY ?= 0
 
 programs = control-plane pop-node meshctl
 units = control-plane.service control-signer.service pop-node.service pop-node@.service \
-  pop-announce.service voxmesh-gateway.service voxmesh-desk.service voxmesh-proxy.service \
-  voxmesh-notify.service voxmesh-backup.service voxmesh-backup.timer voxmesh-backup.path
+  pop-announce.service pop-floating-address.service voxmesh-gateway.service voxmesh-desk.service \
+  voxmesh-proxy.service voxmesh-notify.service voxmesh-backup.service voxmesh-backup.timer voxmesh-backup.path
 examples = control-plane.toml control-user.conf pop-node.toml app-node.toml gateway.toml \
   proxy.toml nginx.conf Caddyfile overlay-qos.nft prometheus.yml alerts.yml grafana/*.json
 from = $(or $(FROM),$(CARGO_TARGET_DIR)/dist)
@@ -57,6 +57,7 @@ install: $(if $(FROM),,all)
 	test ! -e "$(from)/desk" || $(SUDO) install -m 755 -t "$(to)/bin" "$(from)/desk"
 	$(SUDO) install -D -m 644 -t "$(to)/lib/systemd/system" $(units:%=deploy/%)
 	$(SUDO) sed -i 's|/usr/local/bin/|$(PREFIX)/bin/|' $(units:%="$(to)/lib/systemd/system/%")
+	$(SUDO) install -D -m 755 -t "$(to)/lib/voxmesh/floating-address" deploy/floating-address/*
 	$(SUDO) install -D -m 644 deploy/voxmesh.sysusers "$(to)/lib/sysusers.d/voxmesh.conf"
 	$(SUDO) install -D -m 644 -t "$(to)/share/doc/voxmesh" $(examples:%=deploy/%)
 	manual=$$(mktemp -d) && trap 'rm -rf "$$manual"' EXIT && deploy/manual --or-markdown "$$manual" && \

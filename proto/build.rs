@@ -56,8 +56,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".voxmesh.call.v1.TransferMessage.kind.join")
         .boxed(".voxmesh.call.v1.TransferMessage.kind.joined")
         .boxed(".voxmesh.call.v1.Checkpoint.kept_record")
-        // It has keys.
-        .skip_debug([".voxmesh.call.v1.WebRtcState"])
+        .boxed(".voxmesh.call.v1.Checkpoint.sdes")
+        // They have keys.
+        .skip_debug([".voxmesh.call.v1.WebRtcState", ".voxmesh.call.v1.SdesState"])
         .build_client(grpc)
         .build_server(grpc)
         .compile_fds(descriptors)?;

@@ -6,11 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::SystemTime;
 
+use anyhow::Context as _;
 use clap::{Args, Parser, Subcommand};
 use mesh_host::lax::Program;
 use mesh_host::service::Service;
 use mesh_identity::place::{self, Layout};
 use pop_media::bgp::Prefix;
+use pop_shell::announce::command::{self, AddressCommand};
+use pop_shell::announce::pair::{self, Mover};
 use pop_shell::announce::{self, Router};
 use pop_shell::check;
 use pop_shell::config::Config;
@@ -82,6 +85,9 @@ enum Command {
     /// prefixes are announced. While it is cordoned or draining, they carry the community 65535:0 (RFC 8326), so
     /// that routers prefer other routes. They are withdrawn when the last call has moved, or when the POP has
     /// not responded for 3 s.
+    ///
+    /// With a partner, it moves the pair's floating address instead: at once to the active POP, by BGP or by
+    /// a command. The address stays when this process stops.
     Announce(Announce),
     /// Decrypts the voicemail that has not been delivered to its app, and writes it as WAV and JSON files
     ///
@@ -100,13 +106,14 @@ struct Announce {
     #[command(flatten)]
     file: File,
     /// A prefix of the POP's own, such as 192.0.2.0/24; may be given again
-    #[arg(long = "prefix", value_name = "PREFIX", required = true)]
+    #[arg(long = "prefix", value_name = "PREFIX", required_if_eq_any([("to", "exabgp"), ("to", "frr")]))]
     prefixes: Vec<Prefix>,
     /// A prefix of another POP, as fra1=198.51.100.0/24: announced while this POP holds that POP's
     /// addresses after IP failover; may be given again
     #[arg(long = "inherit", value_name = "POP=PREFIX", value_parser = announce::inherited)]
     inherited: Vec<(PopId, Prefix)>,
-    /// The BGP speaker: exabgp (run as its process, with commands on standard output) or frr (through vtysh)
+    /// The BGP speaker: exabgp (run as its process, with commands on standard output) or frr (through vtysh);
+    /// or command, for a pair's floating address
     #[arg(long, value_name = "WHO")]
     to: Speaker,
     /// The next hop of ExaBGP's routes [default: ExaBGP itself]
@@ -118,6 +125,17 @@ struct Announce {
     /// How to start vtysh, with its arguments
     #[arg(long, value_name = "COMMAND", default_value = "vtysh")]
     vtysh: String,
+    /// The program that moves the floating address, run as `PROGRAM take|release|check ADDRESS`
+    #[arg(
+        long = "command",
+        value_name = "PROGRAM",
+        required_if_eq("to", "command"),
+        conflicts_with = "prefixes"
+    )]
+    program: Option<PathBuf>,
+    /// The floating address for that program, such as 192.0.2.10/24; may be given again
+    #[arg(long = "address", value_name = "ADDRESS[/PREFIX]", value_parser = command::address, required_if_eq("to", "command"), conflicts_with = "prefixes")]
+    addresses: Vec<String>,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -125,6 +143,7 @@ enum Speaker {
     #[value(name = "exabgp")]
     ExaBgp,
     Frr,
+    Command,
 }
 
 #[derive(Args)]
@@ -225,24 +244,40 @@ fn join(
 
 fn announce(options: Announce) -> ExitCode {
     let _log = pop_shell::log::start();
-    let Announce { file, prefixes, inherited, to, next_hop, asn, vtysh } = options;
-    let vtysh = vtysh.split_whitespace().map(str::to_owned).collect();
-    let router = match to {
-        Speaker::ExaBgp => Router::ExaBgp(next_hop),
-        Speaker::Frr => Router::Frr { asn: asn.unwrap_or_default(), vtysh },
-    };
-    let ended = Config::load(&file.config).map_err(anyhow::Error::from).and_then(|config| {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let options = announce::Options { admin: config.admin, prefixes, inherited, router };
-        runtime.block_on(announce::run(options))
-    });
-    match ended {
+    match run_announcer(options) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             print_lines(format_args!("{error:#}"));
             ExitCode::FAILURE
         }
     }
+}
+
+fn run_announcer(options: Announce) -> anyhow::Result<()> {
+    let Announce { file, prefixes, inherited, to, next_hop, asn, vtysh, program, addresses } =
+        options;
+    let config = Config::load(&file.config)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let vtysh = vtysh.split_whitespace().map(str::to_owned).collect();
+    let router = match to {
+        Speaker::ExaBgp => Some(Router::ExaBgp(next_hop)),
+        Speaker::Frr => Some(Router::Frr { asn: asn.unwrap_or_default(), vtysh }),
+        Speaker::Command => None,
+    };
+    if config.partner.is_none() {
+        let router =
+            router.context("--to command moves the address of a pair: set [pop] partner")?;
+        let options = announce::Options { admin: config.admin, prefixes, inherited, router };
+        return runtime.block_on(announce::run(options));
+    }
+    anyhow::ensure!(inherited.is_empty(), "--inherit does not go with [pop] partner: use --prefix");
+    let program = program.unwrap_or_default();
+    let command = |address| AddressCommand::new(program.clone(), address, config.address_move);
+    let mover = match router {
+        Some(router) => Mover::Router(router, prefixes),
+        None => Mover::Commands(addresses.into_iter().map(command).collect()),
+    };
+    runtime.block_on(pair::run(config.admin, mover))
 }
 
 fn export_voicemail(config: &Path, dir: &Path) -> anyhow::Result<ExitCode> {

@@ -78,6 +78,12 @@ pub mod voxmesh {
                 f.debug_struct("WebRtcState").field("ssrcs", &self.ssrcs).finish_non_exhaustive()
             }
         }
+
+        impl std::fmt::Debug for v1::SdesState {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.debug_struct("SdesState").finish_non_exhaustive()
+            }
+        }
     }
     pub mod raft {
         generated! {

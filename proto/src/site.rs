@@ -1,4 +1,4 @@
-//! Sites: POP processes that act as one point of presence.
+//! Sites and pairs: POP processes that act as one point of presence.
 
 use std::collections::BTreeMap;
 
@@ -31,6 +31,16 @@ pub enum SiteError {
 }
 
 impl Pop {
+    /// Returns whether the two name each other as partners, and so share a floating address.
+    pub fn is_paired_with(&self, other: &Self) -> bool {
+        self.partner == other.pop_id && other.partner == self.pop_id
+    }
+
+    /// Returns whether they are paired, and carriers know both by the same addresses.
+    pub fn shares_addresses_with(&self, other: &Self) -> bool {
+        self.is_paired_with(other) && self.sip_addresses == other.sip_addresses
+    }
+
     pub fn site_key(&self) -> SiteKey<'_> {
         match self.site.as_str() {
             "" => SiteKey::Single(&self.pop_id),

@@ -109,6 +109,34 @@ fn pops_are_drained() {
 }
 
 #[test]
+fn pops_of_a_pair_keep_calls_at_their_address_and_never_both_send() {
+    let mut failures = Vec::new();
+    let mut moves = 0;
+    for seed in seeds() {
+        let (world, complaints) = run(Plan::paired(seed));
+        moves += world.address_moves - 1;
+        if !complaints.is_empty() {
+            let faults = &world.plan.faults;
+            failures.push(format!("SEED={seed}: {faults:?}\n  {}", complaints.join("\n  ")));
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert!(moves > 0, "the address never moved");
+}
+
+#[test]
+fn long_checkers_of_a_pair_see_bugs() {
+    for (bug, words) in [
+        (Mutation::LearnOfFenceLate, "two POPs send"),
+        (Mutation::RepeatPackets, "twice under one key"),
+    ] {
+        let is_seen =
+            |seed| run(Plan::paired(seed).with(bug)).1.iter().any(|it| it.contains(words));
+        assert!((1..20).any(is_seen), "{bug:?} went unseen");
+    }
+}
+
+#[test]
 fn a_pop_lies_and_the_calls_of_the_others_do_not_notice() {
     for seed in seeds() {
         let world = assert_good("deceitful", Plan::deceitful(seed));

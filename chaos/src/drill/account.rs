@@ -9,6 +9,7 @@ use proto::time::Instant;
 
 use super::agents::Agents;
 use super::external_peers::PeerResult;
+use super::fault::Verb;
 use super::figures::{self, Arrivals, AudioResult, Lost, WatchPeriod};
 use super::file::{Drill, Flow};
 use super::records;
@@ -52,11 +53,18 @@ impl RunObservations<'_> {
         self.reports.iter().find(mine)
     }
 
-    /// A fault that lasts a while excuses calls that were under way when it began.
+    /// Returns when each drain began.
+    pub(super) fn drains(&self) -> impl Iterator<Item = Instant> {
+        let begun = super::runner::steps(&self.drill.faults).into_iter().filter(|step| !step.undo);
+        begun.zip(self.faults).filter(|(step, _)| step.fault.verb == Verb::Drain).map(|(_, at)| *at)
+    }
+
+    /// A fault other than a drain excuses calls that were under way when it began.
     fn excuses(&self, placed: Instant, ended: Instant) -> bool {
         let after = self.drill.verdict.new_calls_after;
         let hit = |fault: &Instant| placed <= *fault + after && ended >= *fault;
-        !after.is_zero() && self.faults.iter().any(hit)
+        let is_unplanned = |fault: &&Instant| self.drains().all(|drain| drain != **fault);
+        !after.is_zero() && self.faults.iter().filter(is_unplanned).any(hit)
     }
 }
 
@@ -97,6 +105,9 @@ pub(super) fn run(
         if touched {
             ears.push(heard);
         }
+    }
+    if observed.drill.has_pairs() {
+        super::pairs::judge(&mut run, observed, &ears);
     }
     run.calls.extend(observed.external_peers.iter().map(|peer| peer.account.clone()));
     let external_peers = observed.external_peers.iter().filter(|peer| peer.account.touched);

@@ -38,6 +38,8 @@ pub(super) const CALLED: &str = "+4930";
 pub(super) const CALLING: &str = "+4931";
 /// Numbers of calls that come and go begin here.
 pub(super) const SHORT_CALLS_FROM: u32 = 1_000_000;
+/// What a carrier with `failover.reinvite=false` answers to every re-INVITE.
+pub(super) const REFUSAL: u16 = 403;
 
 /// No site's digits begin with those of another, because routes match by prefix.
 pub(crate) fn site_digits(site: usize) -> String {
@@ -87,7 +89,9 @@ impl Agents {
                 .transpose()?;
             let load = &drill.load;
             let transcoded: BTreeSet<String> = transcoded(load, position).flatten().collect();
-            let config = Config { seed, packet_log: true, transcoded, ..config };
+            let follows = carriers.follows_reinvite(&site.id);
+            let reinvite = if follows { Reinvite::Follow } else { Reinvite::Refuse(REFUSAL) };
+            let config = Config { seed, packet_log: true, transcoded, reinvite, ..config };
             let reinvites = stubborn(load, position);
             let replies = replies(load, position);
             let packet_stride = load.packet_stride;

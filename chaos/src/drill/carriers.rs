@@ -70,6 +70,10 @@ impl Carriers {
         if self.speaks_tls(pop) { SIP_TLS_PORT } else { SIP_PORT }
     }
 
+    pub(super) fn follows_reinvite(&self, pop: &str) -> bool {
+        self.0.get(pop).is_none_or(profile::failover::follows_reinvite)
+    }
+
     pub(super) fn requires_srtp(&self, pop: &str) -> bool {
         self.0.get(pop).is_some_and(|trunk| trunk.media_encryption() == MediaEncryption::Required)
     }

@@ -335,6 +335,7 @@ mod tests {
         Regions {
             regions: vec![region("eu", "fra1"), region("us", "iad1"), region("ap", "sin1")],
             members: <_>::default(),
+            pairs: Vec::new(),
             rtt: Duration::ZERO,
             jitter: Duration::ZERO,
             loss: 0.0,

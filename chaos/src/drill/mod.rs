@@ -28,6 +28,7 @@ pub mod file;
 mod injector;
 mod kinds;
 mod menus;
+mod pairs;
 mod phones;
 mod queues;
 mod recordings;
@@ -67,9 +68,10 @@ macro_rules! built_in {
 }
 
 /// The drills that are compiled in: name, text.
-const BUILT_IN: [(&str, &str); 44] = built_in! {
+const BUILT_IN: [(&str, &str); 45] = built_in! {
     "app-host-kill" "app-kill" "app-pop-kill" "browsers-pop-kill" "browsers-pop-silent" "carriers"
-    "clock-jump" "control-plane-gone" "disk-slow" "drain" "fifteen-pops" "flood" "global-day"
+    "clock-jump" "control-plane-gone" "disk-slow" "drain" "fifteen-pops" "floating-address"
+    "flood" "global-day"
     "guardian-full" "link-flaps" "link-one-way" "phones-pop-kill" "pop-kill" "pop-lossy" "pop-pause"
     "pop-silent" "pop-starved" "profiles" "queue-agent-pop-kill" "queue-control-plane-gone"
     "queue-node-kill" "queue-partition" "queue-pop-kill" "queue-region-loss" "region-isolated"
@@ -198,6 +200,9 @@ pub async fn perform(drill: Drill, settings: &Settings, screen: &mut Screen) -> 
     if drill.has_domains() {
         rows.extend(domains::judge::rows(&runs, &drill.verdict));
     }
+    if drill.has_pairs() {
+        rows.extend(pairs::rows(&runs, &drill.verdict));
+    }
     rows.extend(drill.load.browsers.is_some().then(|| browsers::row(&runs)));
     Ok(Outcome { drill, runs, rows })
 }
@@ -308,6 +313,7 @@ pub(crate) fn topology(
         control,
         pops: regions.iter().flat_map(pop).collect(),
         members: mesh.members.clone(),
+        pairs: mesh.pairs.clone(),
         upstreams: mesh.upstreams,
         seed,
         sip_tls: mesh.carriers.need_tls(),
@@ -367,6 +373,9 @@ mod tests {
             ("srtp = \"5 %\"", "srtp = \"96 %\"", "100 % at most"),
             ("[load]", "carrier = [{ pop = 'mars' }]\n[load]", "no POP \"mars\""),
             ("[load]", "carrier = [{ pop = 'fra1', like = 'x' }]\n[load]", "carrier of fra1: like"),
+            ("pops = [\"fra1\"]", "pops = ['fra1'], pairs = [['fra1', 'iad1']]", "add iad1 to"),
+            ("pops = [\"fra1\"]", "pops = ['fra1'], pairs = [['fra1', 'fra1']]", "listed twice"),
+            ("[verdict]", "[verdict]\ndrain_gap = { max = '1s' }", "needs pairs"),
             ("sipp = 2", "full = 'fra1'", "needs the flow \"fra1 > fra1\""),
             ("sipp = 2", "sparse_audio = true", "sparse_audio: remove other kinds"),
             ("sipp = 2", "sipp = 200", "0 to 20"),

@@ -499,7 +499,7 @@ impl<'a> Runner<'a> {
             tokio::time::sleep(TICK).await;
         }
         if self.drill.verdict.whole.is_some() {
-            run.flaws = super::sick::flaws(&reports, &super::records::read(&data, &pops)?);
+            run.flaws.extend(super::sick::flaws(&reports, &super::records::read(&data, &pops)?));
         }
         run.crashed.clone_from(&self.crashed);
         run.logs = timeline::logged(&self.mesh.dir().join("log"), self.wall);

@@ -391,7 +391,7 @@ impl Shell {
             talker.scatter(&mut self.rng);
         }
         let secure = agreed.key.as_ref().map(|theirs| Secure::new(key, theirs));
-        if secure.is_some() {
+        if secure.is_some() || self.config.wraps_soon {
             talker.wrap_soon();
         }
         let clock = agreed.codec.clock_rate();

@@ -206,6 +206,7 @@ impl Call {
                 sent: media.talker.sent(),
                 received: s.received,
                 duplicates: s.duplicates,
+                replayed: media.secure.as_ref().map_or(0, |secure| secure.replayed),
                 lost: s.lost,
                 jitter: s.jitter,
                 longest_gap: s.longest_gap,

@@ -145,6 +145,8 @@ pub struct Config {
     pub packet_log: bool,
     /// It sends one in this many voice packets, as if the others were silence.
     pub packet_stride: u8,
+    /// Its sequence numbers wrap after 2 s in all calls, and not only in those with SRTP.
+    pub wraps_soon: bool,
     /// Calls in which it has one of these numbers are transcoded: the packet log compares their sound. One side
     /// speaks PCMU, the other PCMA.
     pub transcoded: BTreeSet<String>,
@@ -176,6 +178,7 @@ impl Config {
             audio_percent: 100,
             packet_log: false,
             packet_stride: 1,
+            wraps_soon: false,
             transcoded: BTreeSet::new(),
             echoed: false,
             echoes: false,

@@ -125,6 +125,8 @@ pub struct ReceiveStatistics {
     pub received: u64,
     /// Received a second time.
     pub duplicates: u64,
+    /// SRTP packets with an SSRC and index that were used up under their key.
+    pub replayed: u64,
     /// Expected by sequence numbers but not received (RFC 3550 §A.3).
     pub lost: u64,
     /// Interarrival jitter (RFC 3550 §A.8).

@@ -1,6 +1,6 @@
 //! SRTP (RFC 3711) of one call of an agent.
 
-use pop_media::srtp::{Inbound, MasterKey, Outbound, TRAILER_BYTES_MAX};
+use pop_media::srtp::{Inbound, MasterKey, Outbound, SrtpError, TRAILER_BYTES_MAX};
 
 /// Both directions.
 #[derive(Debug)]
@@ -8,13 +8,14 @@ pub(super) struct Secure {
     outbound: Outbound,
     inbound: Inbound,
     theirs: MasterKey,
+    pub(super) replayed: u64,
 }
 
 impl Secure {
     pub(super) fn new(ours: &MasterKey, theirs: &MasterKey) -> Self {
         let outbound = Outbound::new(ours);
         let inbound = Inbound::new(theirs);
-        Self { outbound, inbound, theirs: theirs.clone() }
+        Self { outbound, inbound, theirs: theirs.clone(), replayed: 0 }
     }
 
     /// A new key of the far side begins anew; ours stays, and so does our packet index: many phones
@@ -38,8 +39,9 @@ impl Secure {
     /// Opens a packet; `None`: it is of no key of the far side.
     pub(super) fn open(&mut self, packet: &[u8]) -> Option<Vec<u8>> {
         let mut packet = packet.to_vec();
-        let length = self.inbound.open(&mut packet).ok()?;
-        packet.truncate(length);
+        let opened = self.inbound.open(&mut packet);
+        self.replayed += u64::from(matches!(opened, Err(SrtpError::Replayed)));
+        packet.truncate(opened.ok()?);
         Some(packet)
     }
 }

@@ -120,7 +120,7 @@ impl Shell {
                     self.finish(number, End::Completed, now);
                 }
             }
-            (Method::Options, None) => {
+            (Method::Options, None) if !request.is_in_dialog() => {
                 self.endpoint.respond(tx, Response::to_request(request, Status::OK), now);
             }
             // RFC 3261 §12.2.2: an unknown dialog; §8.2.1: an unsupported method.

@@ -111,6 +111,7 @@ pub(super) struct Pop<'a> {
     pub(super) shared_media: bool,
     pub(super) media_threads: Option<u8>,
     pub(super) heir: Option<&'a str>,
+    pub(super) partner: Option<&'a str>,
     pub(super) location: Option<Location>,
     pub(super) inherit: Vec<Inherit>,
     pub(super) bgp: Option<&'a Routers>,
@@ -228,6 +229,7 @@ impl Pop<'_> {
             data_dir: &'a Path,
             #[serde(skip_serializing_if = "Option::is_none")]
             heir: Option<&'a str>,
+            partner: Option<&'a str>,
             site: Option<&'a str>,
             location: Option<Location>,
         }
@@ -266,11 +268,11 @@ impl Pop<'_> {
             limits: Limits,
             inherit: &'a [Inherit],
         }
-        let Self { id, region, mesh, data_dir, heir, site, location, .. } = *self;
+        let Self { id, region, mesh, data_dir, heir, partner, site, location, .. } = *self;
         save(
             path,
             &File {
-                pop: Identity { id, region, mesh, data_dir, heir, site, location },
+                pop: Identity { id, region, mesh, data_dir, heir, partner, site, location },
                 sip: self.sip(),
                 phones: self.phones(),
                 media: self.media(),

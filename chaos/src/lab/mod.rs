@@ -97,6 +97,7 @@ pub struct Mesh {
     control_wan: Option<TcpWan>,
     client: Client,
     sites: Vec<Site>,
+    pairs: Vec<[String; 2]>,
     apps: Vec<AppSite>,
     api: Vec<SocketAddr>,
     operator: pki::Files,
@@ -115,6 +116,12 @@ impl Mesh {
 
     /// Does the same for a mesh that is prepared.
     pub async fn bring_up(mut self) -> Result<Self> {
+        // Of a pair, the POP that registers first is the active one.
+        let standbys = Vec::from_iter(self.pairs.iter().map(|[_, second]| Node::pop(second)));
+        self.launch_except(&standbys)?;
+        for [first, _] in &self.pairs {
+            self.site(first)?.wait_for_standing("serving", Duration::from_secs(30)).await?;
+        }
         self.launch()?;
         self.ready(Duration::from_secs(30)).await?;
         self.linked(Duration::from_secs(20)).await?;
@@ -157,6 +164,7 @@ impl Mesh {
             control_wan: control_wan.transpose()?,
             client: Client::new(&plan.api, &operator)?,
             sites: plan.sites,
+            pairs: topology.pairs.clone(),
             apps: plan.apps,
             api: plan.api,
             operator,
@@ -170,8 +178,12 @@ impl Mesh {
 
     /// Starts every process that does not run.
     pub fn launch(&mut self) -> Result<()> {
+        self.launch_except(&[])
+    }
+
+    fn launch_except(&mut self, later: &[Node]) -> Result<()> {
         for member in &mut self.members {
-            if member.process.is_none() {
+            if member.process.is_none() && !later.contains(&member.node) {
                 member.process = Some(Process::start(member.recipe.clone())?);
             }
         }

@@ -35,7 +35,7 @@ impl<'a> Plan<'a> {
             .map(|(i, (id, region))| Site {
                 id: id.clone(),
                 region: region.clone(),
-                sip: SocketAddr::new(block.pop(i), SIP_PORT),
+                sip: SocketAddr::new(block.pop(topology.address_owner(i)), SIP_PORT),
                 overlay: SocketAddr::new(block.pop(i), OVERLAY_PORT),
                 admin: SocketAddr::new(block.pop(i), ADMIN_PORT),
                 carrier: block.carrier(i),
@@ -127,7 +127,7 @@ impl<'a> Plan<'a> {
         };
         let pop = |(site, fronts): (&Site, &[UpstreamProxy])| {
             let node = Node::pop(&site.id);
-            let tls = self.issue(authority, &node, &site.region, site.sip.ip())?;
+            let tls = self.issue(authority, &node, &site.region, site.overlay.ip())?;
             let path = self.dir.join(format!("{node}.toml"));
             let address = site.sip.ip().to_string();
             let name = format!("{}.sip.test", site.id);
@@ -165,6 +165,7 @@ impl<'a> Plan<'a> {
                 shared_media: self.topology.shared_media,
                 media_threads: self.topology.media_threads,
                 heir: self.heirs(|(pop, _)| *pop == site.id).next().map(|(_, heir)| heir.as_str()),
+                partner: self.topology.partner(&site.id),
                 location: config::Location::of(&site.id),
                 inherit: self.inherit(&site.id),
                 bgp: self.topology.bgp.as_ref().filter(|bgp| bgp.pop == site.id),

@@ -53,6 +53,16 @@ impl Site {
         waited.await.with_context(|| format!("only {found} are registered"))
     }
 
+    /// Waits until `/standing` gives this state, such as `serving` or `standby`.
+    pub async fn wait_for_standing(&self, standing: &str, timeout: Duration) -> Result<()> {
+        crate::wait::eventually(&format!("{} is {standing}", self.id), timeout, async || {
+            let page = admin::get(self.admin, "/standing").await.unwrap_or_default();
+            let page: serde_json::Value = serde_json::from_str(&page).unwrap_or_default();
+            Ok(page.get("standing").filter(|it| *it == standing).map(drop))
+        })
+        .await
+    }
+
     /// Another address in the network of its carrier.
     pub fn beside_carrier(&self, host: u8) -> IpAddr {
         match self.carrier {

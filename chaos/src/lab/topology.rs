@@ -49,6 +49,8 @@ pub struct Topology {
     pub public: Vec<IpAddr>,
     /// POPs and their heirs, which have their addresses when they are lost.
     pub heirs: Vec<(String, String)>,
+    /// Active/standby pairs. Both have the SIP and media address of the first, which begins as the active one.
+    pub pairs: Vec<[String; 2]>,
     /// A POP whose routers report its upstreams by BMP.
     pub bgp: Option<Routers>,
     /// POPs look for signs of sickness. On one busy machine they would find some.
@@ -89,6 +91,7 @@ impl Topology {
             browsers: false,
             public: Vec::new(),
             heirs: Vec::new(),
+            pairs: Vec::new(),
             bgp: None,
             sickness: false,
             shedding: false,
@@ -97,6 +100,19 @@ impl Topology {
             keep_dir: None,
             log: "info".into(),
         }
+    }
+
+    pub(super) fn partner(&self, pop: &str) -> Option<&str> {
+        let both_ways = self.pairs.iter().flat_map(|[a, b]| [(a, b), (b, a)]);
+        both_ways.filter(|(own, _)| *own == pop).map(|(_, partner)| partner.as_str()).next()
+    }
+
+    /// Returns the position of the POP whose SIP and media address the one at `index` has.
+    pub(super) fn address_owner(&self, index: usize) -> usize {
+        let is_at_index = |pop: &String| self.pops.get(index).is_some_and(|(id, _)| id == pop);
+        let pair = self.pairs.iter().find(|[_, second]| is_at_index(second));
+        pair.and_then(|[first, _]| self.pops.iter().position(|(id, _)| id == first))
+            .unwrap_or(index)
     }
 
     /// Puts a WAN on every link between regions. Only those between POPs get its loss and jitter.

@@ -99,10 +99,12 @@ export function SteerDialog({ id, verb }: { id: string; verb: keyof typeof EFFEC
 
 /** What the loss of some POPs would do to their calls. */
 export function Prediction(preview: Preview) {
-  const { affected, survive, conditional, lost, setting_up, unknown } = preview;
+  const { affected, survive, kept, called_back, conditional, lost, setting_up, unknown } = preview;
   const figures = {
     "Would survive": `${count(survive)} of ${count(affected)}`,
+    "Kept at their address": kept > 0 && count(kept),
     "Would drop": count(lost),
+    "Called back": called_back > 0 && count(called_back),
     "Up to the carrier": conditional > 0 && count(conditional),
     "Still ringing": setting_up > 0 && count(setting_up),
     Unknown: unknown > 0 && count(unknown),

@@ -48,7 +48,9 @@ export function combine(name: string, pops: Pop[]): Site | undefined {
     version: distinct(pops.map((pop) => pop.version)),
     location: pops.find((pop) => pop.location)?.location ?? null,
     calls: callsAt(pops),
-    calls_limit: total(running.map((pop) => pop.calls_limit)),
+    calls_limit: total(
+      running.filter((pop) => pop.state !== "standby").map((pop) => pop.calls_limit),
+    ),
     unguarded: total(running.map((pop) => pop.unguarded)),
     busy_percent: loads.length ? Math.max(...loads) : null,
     good_audio: goodAudio(running),

@@ -10,6 +10,7 @@ const POP_TONES: Record<Pop["state"], Tone> = {
   drained: "idle",
   cordoned: "idle",
   serving: "ok",
+  standby: "ok",
 };
 const WORST_FIRST: Tone[] = ["danger", "warn", "busy", "idle", "ok"];
 
@@ -20,7 +21,9 @@ export function popState({ state, finding }: Pop): State {
 
 /** Sorts POPs by status. Calls are no criterion, or rows and markers would swap at every refresh. */
 export function worstFirst<T extends Pop>(pops: T[]): T[] {
-  const rank = (pop: Pop) => WORST_FIRST.indexOf(popState(pop).tone);
+  // A pair is shown with the state of its active POP.
+  const rank = (pop: Pop) =>
+    pop.state === "standby" ? WORST_FIRST.length : WORST_FIRST.indexOf(popState(pop).tone);
   return pops.toSorted((a, b) => rank(a) - rank(b));
 }
 

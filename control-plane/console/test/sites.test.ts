@@ -9,6 +9,7 @@ const pop = (id: string, site: string | null, fields: Partial<Pop> = {}): Pop =>
   id,
   site,
   region: "eu",
+  partner: null,
   version: "0.4.0",
   location: null,
   state: "serving",

@@ -24,8 +24,11 @@ use crate::{config, object};
 /// Level 11 adds `failover.reinvite` and the results of failover tests, the `web_url` and `site` of POPs, the automatic
 /// promotion of learners, and revoked login tokens. At that level a centre cannot name another tenant's trunk,
 /// objects leave their sets, and a menu's prompt may have both `say` and `play`.
-/// Level 12 adds failover proofs, notification settings, the trunk options of `has_level_12_options`, and the `grace_minutes` of caps.
+/// Level 12 adds failover proofs, notification settings, pairs of POPs, the trunk options of `has_level_12_options`, and the `grace_minutes` of caps.
 pub const LEVELS: (u32, u32) = (1, 12);
+
+/// The level that adds the `partner` of POPs.
+pub const PARTNERS: u32 = 12;
 
 /// The level that adds the results of failover tests.
 pub const FAILOVER_TESTS: u32 = 11;
@@ -265,6 +268,7 @@ fn fields_level(kind: &Kind) -> u32 {
         Kind::PutObject(put) => level_of_kind(&put.key),
         Kind::DeleteObject(delete) => level_of_kind(&delete.key),
         Kind::ChangeMembers(all) if all.changes.iter().any(asks_for_promotion) => AUTO_PROMOTE,
+        Kind::RegisterPop(pop) if !pop.partner.is_empty() => PARTNERS,
         Kind::RegisterPop(pop) if !pop.web_url.is_empty() => WEB_URLS,
         Kind::RegisterPop(pop) if !pop.site.is_empty() => SITES,
         Kind::RegisterPop(pop) if pop.location.is_some() => 10,

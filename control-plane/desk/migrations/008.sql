@@ -78,3 +78,15 @@ CREATE INDEX conversation_linked ON conversation (linked_id) WHERE linked_id IS 
 -- The process of the POP that may report the call's end.
 ALTER TABLE call ADD COLUMN pop TEXT;
 ALTER TABLE call ADD COLUMN pop_epoch BIGINT;
+
+-- Of a call-back that reconnects a dropped call. It is given up at its review_at.
+ALTER TABLE callback ADD COLUMN dropped_call TEXT;
+ALTER TABLE callback ADD COLUMN dropped_at BIGINT;
+CREATE INDEX callback_dropped ON callback (dropped_call) WHERE dropped_call IS NOT NULL;
+
+-- The failure of the mesh that has dropped the call, and the new call in which its customer came back.
+ALTER TABLE call ADD COLUMN lost_by TEXT;
+ALTER TABLE call ADD COLUMN continued_by TEXT;
+CREATE INDEX call_continued ON call (continued_by) WHERE continued_by IS NOT NULL;
+-- The first answer in such a new call.
+ALTER TABLE ticket ADD COLUMN is_reconnection BIGINT NOT NULL DEFAULT 0;

@@ -8,10 +8,11 @@ use clap::Args;
 use mesh_host::diagnosis::Finding;
 use meshctl_client::mesh::Mesh;
 use meshctl_client::table::Printer;
-use meshctl_client::trunks::failover::summarize;
+use meshctl_client::trunks::failover::{FailoverStatus, summarize};
 use meshctl_client::values::span;
 use meshctl_views::doctor::gather::{Facts, gather};
 use meshctl_views::doctor::{Diagnosis, diagnose, name_missing, place, rules, seconds, web};
+use meshctl_views::outcomes::{self, CallOutcome, TrunkOutcome, depends_on_reinvite};
 use proto::id::CallId;
 use serde_json::{Value, json};
 
@@ -103,7 +104,11 @@ pub(crate) async fn run(args: Doctor, mesh: &Mesh, printer: &Printer) -> Result<
     failover.retain(|one| {
         facts.pops.len() > 1 && facts.subject.as_ref().is_none_or(|it| *it == one.trunk)
     });
-    text.extend(summarize(&failover).into_iter().map(|line| line + "\n"));
+    let mut outcomes = outcomes::of_trunks(&facts);
+    outcomes.retain(|one| facts.subject.as_ref().is_none_or(|it| *it == one.trunk));
+    if facts.pops.len() > 1 {
+        text += &describe_failover(&outcomes, failover.clone());
+    }
     let mut notes = Vec::new();
     if facts.subject.is_none() && !facts.members.is_empty() {
         for (heading, group) in [
@@ -126,10 +131,26 @@ pub(crate) async fn run(args: Doctor, mesh: &Mesh, printer: &Printer) -> Result<
         (false, _) => "`meshctl docs findings#CODE` explains each code.".to_owned(),
     };
     printer.done(
-        &json!({ "findings": listed, "ended": listed_ended, "notes": notes, "missing": facts.missing, "failover": failover }),
+        &json!({ "findings": listed, "ended": listed_ended, "notes": notes, "missing": facts.missing, "failover": failover, "outcomes": outcomes }),
         &text,
     )?;
     Ok(exit_code(findings.is_empty() && is_whole, &facts))
+}
+
+fn describe_failover(outcomes: &[TrunkOutcome], mut statuses: Vec<FailoverStatus>) -> String {
+    let line = |what: &str, of: fn(&TrunkOutcome) -> CallOutcome| {
+        let all = Vec::from_iter(outcomes.iter().map(|it| (it.trunk.as_str(), of(it))));
+        (!all.is_empty())
+            .then(|| format!("If a {what} fails, calls are {}.", outcomes::describe(&all)))
+    };
+    statuses.retain(|status| {
+        let own = outcomes.iter().find(|it| it.trunk == status.trunk);
+        own.is_none_or(|it| {
+            it.region_loss == CallOutcome::Moved || depends_on_reinvite(status, it.pop_loss)
+        })
+    });
+    let lines = [line("POP", |it| it.pop_loss), line("region", |it| it.region_loss)];
+    lines.into_iter().flatten().chain(summarize(&statuses)).map(|line| line + "\n").collect()
 }
 
 fn describe(finding: &Finding) -> String {

@@ -1,9 +1,10 @@
 //! `meshctl drills preview`: what the loss of a POP or region would do to the live calls.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use clap::Subcommand;
+use futures_util::future::join;
 use meshctl_client::mesh::Mesh;
 use meshctl_client::survey::pops;
 use meshctl_client::table::Printer;
@@ -12,6 +13,8 @@ use meshctl_client::voters::{too_few_without, voters};
 use meshctl_views::calls::forecast::Forecast;
 use meshctl_views::calls::programs::{Loss, live_nodes};
 use meshctl_views::calls::{CallSurvey, Half, Missing, all};
+use meshctl_views::doctor::gather::gather;
+use meshctl_views::outcomes::{CallOutcome, Failure, depends_on_reinvite, describe};
 use serde_json::json;
 
 #[derive(Subcommand)]
@@ -61,10 +64,19 @@ pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Res
     if lost.is_empty() {
         bail!("there is no live POP in {what}: see `meshctl pops list`");
     }
-    let CallSurvey { halves, missing, rooms, .. } = all(mesh, &pops, "").await;
+    let (survey, facts) = join(all(mesh, &pops, ""), gather(mesh, 1, None)).await;
+    let CallSurvey { halves, missing, rooms, .. } = survey;
+    // Without them, the calls are still counted.
+    let facts = facts.unwrap_or_default();
     let nodes = live_nodes(mesh).await?;
-    let loss = Loss::new(lost.iter().map(String::as_str).collect(), region.as_deref(), &nodes);
-    let trunks = fetch_statuses(&halves, &lost, mesh).await;
+    let ids: BTreeSet<&str> = lost.iter().map(String::as_str).collect();
+    let failure = Failure::new(&facts, ids.clone(), region.as_deref());
+    let mut loss = Loss::new(ids, region.as_deref(), &nodes);
+    loss.reconnecting_apps = failure.reconnecting_apps();
+    let in_use =
+        halves.iter().filter(|half| lost.contains(&half.pop)).flat_map(Half::trunks).collect();
+    let outcomes = failure.outcomes(&in_use);
+    let trunks = fetch_statuses(&in_use, &lost, mesh).await;
     let forecast = Forecast::new(halves, rooms, &loss, stuck.is_none());
     let Forecast { calls, tally, programs, rooms } = &forecast;
     let conditions =
@@ -77,13 +89,13 @@ pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Res
         "lost_calls": (!tally.lost.is_empty()).then_some(&tally.lost),
         "unknown": tally.unknown, "missing": missing, "programs": programs,
         "voters": voters, "majority_left": stuck.is_none(), "no_room": rooms.declined,
-        "trunks": trunks,
+        "trunks": trunks, "kept": tally.kept, "called_back": tally.called_back,
+        "outcomes": BTreeMap::from_iter(outcomes.iter().copied()),
     });
     let mut words = vec![format!("If {what} were lost now: of {calls} calls {}", tally.words())];
     words.extend(rooms.words().chain(programs.words()).chain(stuck));
     words.extend(missing.iter().map(Missing::words));
-    let mut lines = vec![words.join(" ")];
-    lines.extend(summarize(&trunks));
+    let lines = [vec![words.join(" ")], describe_trunks(&outcomes, trunks)].concat();
     printer.done(&document, &lines.join("\n"))?;
     // Unreported calls must not look safe to a script.
     if let Some(Missing { pop, .. }) = missing.iter().find(|one| lost.contains(one.pop.as_str())) {
@@ -92,14 +104,26 @@ pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Res
     Ok(())
 }
 
+fn describe_trunks(
+    outcomes: &[(&str, CallOutcome)],
+    mut statuses: Vec<FailoverStatus>,
+) -> Vec<String> {
+    statuses.retain(|status| {
+        outcomes
+            .iter()
+            .all(|(id, outcome)| *id != status.trunk || depends_on_reinvite(status, *outcome))
+    });
+    let by_trunk =
+        (!outcomes.is_empty()).then(|| format!("By trunk, calls are {}.", describe(outcomes)));
+    by_trunk.into_iter().chain(summarize(&statuses)).collect()
+}
+
 /// Returns the failover status of the trunks that name a lost POP or have legs there, or none if the trunks cannot be read.
 async fn fetch_statuses(
-    halves: &[Half],
+    trunks: &BTreeSet<&str>,
     lost: &BTreeSet<String>,
     mesh: &Mesh,
 ) -> Vec<FailoverStatus> {
-    let moving = halves.iter().filter(|half| lost.contains(&half.pop));
-    let trunks: BTreeSet<&str> = moving.flat_map(Half::trunks).collect();
     let mut listed = list_locally(mesh).await.unwrap_or_default();
     listed.trunks.retain(|trunk| {
         trunks.contains(trunk.trunk_id.as_str())

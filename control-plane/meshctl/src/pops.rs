@@ -211,7 +211,7 @@ fn row(pop: &PopDoc) -> Vec<String> {
     let state = state(pop);
     let state = match pop.silent_ms {
         Some(ms) if !pop.alive && !pop.fenced => format!("{state} (silent for {} s)", ms / 1_000),
-        _ => state.to_string(),
+        _ => state.with_role(pop.standby),
     };
     vec![
         pop.id.clone(),

@@ -40,7 +40,7 @@ impl Site {
         let Self { id, region, serving, calls, members } = self;
         let name = |pop: &PopDoc| match is_serving(pop) {
             true => pop.id.clone(),
-            false => format!("{} ({})", pop.id, pops::state(pop)),
+            false => format!("{} ({})", pop.id, pops::state(pop).with_role(pop.standby)),
         };
         let names = Vec::from_iter(members.iter().map(name)).join(" ");
         let serving = format!("{serving} of {}", members.len());
@@ -49,7 +49,7 @@ impl Site {
 }
 
 fn is_serving(pop: &PopDoc) -> bool {
-    pop.alive && !pop.cordoned && pop.sickness.is_none()
+    pop.alive && !pop.standby && !pop.cordoned && pop.sickness.is_none()
 }
 
 fn group(pops: impl Iterator<Item = PopDoc>) -> Vec<Site> {

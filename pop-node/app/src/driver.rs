@@ -224,7 +224,10 @@ impl Driver {
                 self.node.set_revoked(is_revoked, self.clock.now());
             }
             // Owners decide by themselves which node they listen to.
-            control::Event::Lost | control::Event::Lease(_) | control::Event::CapGrants(_) => {}
+            control::Event::Lost
+            | control::Event::Yielded
+            | control::Event::Lease(_)
+            | control::Event::CapGrants(_) => {}
         }
     }
 

@@ -74,7 +74,7 @@ struct BoundSockets {
 fn bind(config: &Config) -> Result<BoundSockets, sockets::BindError> {
     let mut udp = Vec::new();
     let mut tcp = Vec::new();
-    for listen in &config.sip {
+    for listen in config.sip.iter().filter(|_| config.partner.is_none()) {
         match sockets::sip(*listen)? {
             SipSocket::Udp(socket) => udp.push(socket),
             SipSocket::Tcp(listener) => tcp.push((listen.transport, listener)),
@@ -106,8 +106,7 @@ pub async fn run(
     let (credentials, bound, _running) = prepare(&config)?;
     let prometheus = telemetry::install()?;
     let (status, status_in) = mpsc::channel(EVENTS_MAX);
-    let callers = Callers::start(&config, &status)?;
-    let outbox = start_outbox(&config)?;
+    let (callers, outbox) = (Callers::start(&config, &status)?, start_outbox(&config)?);
     let certificates = Certificates::start(&config.sip_certificates).map_err(Problem::from)?;
 
     // The view, as it was last seen, must be known before the first packet.
@@ -132,7 +131,8 @@ pub async fn run(
     let (copies, copied) = cdr::Copies::start(&config.data_dir, config.residency, &links, &drops);
     let socket_drops = socket_drops(&config);
     let outputs = Outputs {
-        phones: signaling::PhoneSockets::start(&config.phones, &drops)?,
+        phones: signaling::PhoneSockets::start(&config, &drops)?,
+        floating: signaling::FloatingSockets::new(&config),
         gauges: crate::signs::Gauges::start(&config, &socket_drops, &drops)?,
         copies,
         callers: callers.clone(),
@@ -304,8 +304,9 @@ fn pop(
         residency: config.residency,
         strict_residency: config.strict_residency,
         inherit: config.inherit.clone(),
+        partner: config.partner.clone(),
         limits,
-        timing: timing(config.liveness),
+        timing: Timing { address_move: config.address_move, ..timing(config.liveness) },
         sip_timers: TimerValues::default(),
         seed: u64::from_ne_bytes(credentials.random()),
         secret: Secret(credentials.random()),
@@ -377,6 +378,7 @@ fn thread_settings(
     media::ThreadSettings {
         shared: config.media_shared.then_some(shared),
         dscp: config.media_dscp,
+        is_floating: config.partner.is_some(),
         threads: config.media_threads,
         pinned: config.media_pinned,
         kernel: kernel.map(Arc::new),
@@ -408,7 +410,7 @@ pub fn link_settings(
     let (events, events_in) = mpsc::channel(EVENTS_MAX);
     let settings = link::Settings {
         own: config.id.clone(),
-        local_routes: config.child_routes(),
+        local_routes: config.local_routes(),
         max_calls: config.max_calls,
         data_dir: config.data_dir.clone(),
         events,
@@ -429,6 +431,7 @@ pub fn control_settings(config: &Config, links: &link::Links) -> control::Settin
         location: config.location.clone(),
         web_url: if config.is_pop { config.web_url.clone() } else { String::new() },
         site: if config.is_pop { config.site.clone() } else { String::new() },
+        partner: config.partner.as_ref().map(ToString::to_string).unwrap_or_default(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         // The control plane fills in the rest.
         ..<_>::default()

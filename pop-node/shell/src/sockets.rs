@@ -8,6 +8,8 @@ use nix::sys::socket::{getsockopt, setsockopt, sockopt};
 use pop_sip::sip::Transport;
 use socket2::{Domain, Protocol, Socket, Type};
 
+use crate::config::SipListen;
+
 /// SIP messages of a burst wait here while a turn of the loop runs.
 const SIP_BUFFER_BYTES: usize = 4 << 20;
 /// Media of a burst waits here; the system's default loses some of it.
@@ -50,9 +52,21 @@ fn socket(address: SocketAddr, kind: Type, protocol: Protocol) -> io::Result<Soc
     Ok(socket)
 }
 
+/// Lets a socket be bound to a floating address that the host has yet to get.
+pub(crate) fn allow_absent(socket: &Socket, address: SocketAddr) -> io::Result<()> {
+    if address.is_ipv6() { socket.set_freebind_v6(true) } else { socket.set_freebind_v4(true) }
+}
+
 /// Opens a non-blocking UDP socket with buffers of up to `buffer_bytes` (the system may allow less).
 pub fn udp(address: SocketAddr, buffer_bytes: usize) -> io::Result<std::net::UdpSocket> {
-    let socket = socket(address, Type::DGRAM, Protocol::UDP)?;
+    bind_udp(socket(address, Type::DGRAM, Protocol::UDP)?, address, buffer_bytes)
+}
+
+fn bind_udp(
+    socket: Socket,
+    address: SocketAddr,
+    buffer_bytes: usize,
+) -> io::Result<std::net::UdpSocket> {
     socket.set_send_buffer_size(buffer_bytes)?;
     socket.bind(&address.into())?;
     hold(&socket, buffer_bytes, address)?;
@@ -80,7 +94,10 @@ pub fn hold(socket: &impl AsFd, bytes: usize, address: SocketAddr) -> io::Result
 
 /// Opens a non-blocking TCP listener.
 pub fn tcp(address: SocketAddr) -> io::Result<std::net::TcpListener> {
-    let socket = socket(address, Type::STREAM, Protocol::TCP)?;
+    listen_tcp(socket(address, Type::STREAM, Protocol::TCP)?, address)
+}
+
+fn listen_tcp(socket: Socket, address: SocketAddr) -> io::Result<std::net::TcpListener> {
     // Connections of the process before us may still linger.
     socket.set_reuse_address(true)?;
     socket.bind(&address.into())?;
@@ -97,11 +114,32 @@ pub enum SipSocket {
 }
 
 /// Binds one address of `[sip] listen`.
-pub fn sip(listen: crate::config::SipListen) -> Result<SipSocket, BindError> {
+pub fn sip(listen: SipListen) -> Result<SipSocket, BindError> {
+    bind_sip(listen, false)
+}
+
+/// Binds one address of a pair, whether or not the host has it yet.
+pub fn floating(listen: SipListen) -> Result<SipSocket, BindError> {
+    bind_sip(listen, true)
+}
+
+fn bind_sip(listen: SipListen, is_floating: bool) -> Result<SipSocket, BindError> {
+    let address = listen.address;
+    let open = |kind, protocol| -> io::Result<Socket> {
+        let socket = socket(address, kind, protocol)?;
+        if is_floating {
+            allow_absent(&socket, address)?;
+        }
+        Ok(socket)
+    };
     let bound = match listen.transport {
-        Transport::Udp => udp(listen.address, SIP_BUFFER_BYTES).map(SipSocket::Udp),
+        Transport::Udp => open(Type::DGRAM, Protocol::UDP)
+            .and_then(|socket| bind_udp(socket, address, SIP_BUFFER_BYTES))
+            .map(SipSocket::Udp),
         Transport::Tcp | Transport::Tls | Transport::Ws | Transport::Wss => {
-            tcp(listen.address).map(SipSocket::Tcp)
+            open(Type::STREAM, Protocol::TCP)
+                .and_then(|socket| listen_tcp(socket, address))
+                .map(SipSocket::Tcp)
         }
     };
     bound.map_err(|source| BindError {
@@ -112,7 +150,7 @@ pub fn sip(listen: crate::config::SipListen) -> Result<SipSocket, BindError> {
     })
 }
 
-pub fn phones(listen: crate::config::SipListen) -> Result<SipSocket, BindError> {
+pub fn phones(listen: SipListen) -> Result<SipSocket, BindError> {
     sip(listen).map_err(|error| BindError { table: "phones", ..error })
 }
 

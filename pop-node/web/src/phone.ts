@@ -19,6 +19,17 @@ const RING_TIMEOUT_S = 660;
 /** JsSIP's BYE after ICE or a re-INVITE has failed. The POP would count it as a hang-up. */
 const BYE_AFTER_FAILURE = /^BYE .*\r\nReason: SIP ;cause=(408|500);/s;
 
+/** JsSIP answers the CANCEL of a re-INVITE twice if a BYE has ended the dialog, and the second answer throws. */
+function ignoreLateCancel(agent: UA): void {
+  type Request = { method: string; reply: () => void };
+  const inner = agent as unknown as { receiveRequest: (request: Request) => void };
+  const receive = inner.receiveRequest.bind(agent);
+  inner.receiveRequest = (request) => {
+    if (request.method === "CANCEL") request.reply = () => {};
+    receive(request);
+  };
+}
+
 export interface PhoneOptions extends LoginOptions, MicrophoneOptions {
   /** WebSocket URLs of POPs, the nearest first. */
   pops: string[];
@@ -198,6 +209,7 @@ export class Phone extends EventTarget {
       // A refresh that is in flight when the socket closes would end the call.
       session_timers: false,
     });
+    ignoreLateCancel(agent);
     agent.on("registered", () => {
       this.#isKnown = true;
       this.#mustMove = false;

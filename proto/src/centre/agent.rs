@@ -103,6 +103,9 @@ pub struct Item {
     /// The SIP status with which that call has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dial_status: Option<u32>,
+    /// In a wrap-up, the failure of the mesh that has dropped the customer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_by: Option<String>,
     pub consultation: Option<Consultation>,
     /// In a consulted agent's item, whom the consulting agent talks with.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -76,6 +76,9 @@ pub struct Call {
 pub struct TicketEnd {
     pub result: Option<String>,
     pub ended_by: Option<String>,
+    /// The failure of the mesh that has dropped the customer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_by: Option<String>,
     pub agent: Option<String>,
     pub answered_at: Option<Time>,
     pub ended_at: Option<Time>,

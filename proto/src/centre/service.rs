@@ -13,6 +13,8 @@ use super::{ItemState, MaybeKnown, TransferTarget};
 pub const TEXT_BYTES_MAX: usize = 64;
 /// The key of a call's `data` that makes the first agent's phone answer.
 pub const AUTO_ANSWER: &str = "auto_answer";
+/// The key of a call-back's `data` with the ticket of the dropped call that it continues.
+pub const RECONNECTS: &str = "reconnects";
 
 /// Results of tickets. `remove` can give any other.
 pub mod result {

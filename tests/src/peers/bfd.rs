@@ -3,6 +3,7 @@
 //!
 //! Each is in a network namespace of its own, for BFD has one port. Needs root.
 
+use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use anyhow::{Context as _, Result};
 use chaos::lab::BMP_PORT;
 use chaos::process::{Process, start_in};
 use chaos::wait::eventually;
-use chaos::wan::{Net, Profile, Site};
+use chaos::wan::{Net, Profile};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
@@ -67,10 +68,10 @@ impl Routers {
         let listener = TcpListener::bind((own.gateway, BMP_PORT)).await?;
         self.bmp = Some(tokio::spawn(pass_on(listener, station)));
         for (place, site) in sites.iter().enumerate() {
-            let (neighbors, more) = match place {
+            let (neighbors, more): (String, _) = match place {
                 0 => {
                     let others = sites.iter().enumerate().skip(1);
-                    let neighbors = others.map(|(n, other)| neighbor(other, AS + n));
+                    let neighbors = others.map(|(n, other)| neighbor(other.far, AS + n));
                     let bmp = format!(
                         " bmp targets pop\n  bmp monitor ipv4 unicast post-policy\n  bmp connect {} \
                          port {BMP_PORT} min-retry 100 max-retry 500\n",
@@ -78,67 +79,20 @@ impl Routers {
                     );
                     (neighbors.collect(), bmp)
                 }
-                _ => (neighbor(own, AS), format!(" network {prefix}\n")),
+                _ => (neighbor(own.far, AS), format!(" network {prefix}\n")),
             };
-            let bgp = format!(
-                "router bgp {}\n bgp router-id {}\n no bgp ebgp-requires-policy\n \
-                 no bgp network import-check\n{neighbors}{more}",
-                AS + place,
-                site.far
-            );
+            let bgp = bgp_config(AS + place, site.far, &(neighbors + more.as_str()));
             let name = if place == 0 { OWN.to_owned() } else { format!("router-{place}") };
-            self.router(&dir.join(name), site, &bgp).await?;
+            let flags = ["-n", "-M", "bmp"];
+            self.running
+                .extend(start_router(&dir.join(name), &site.namespace, &bgp, &flags).await?);
         }
         Ok(())
     }
 
     /// Waits until the POP's router watches each upstream's by BFD.
     pub async fn watched(&self, dir: &Path) -> Result<()> {
-        let vty = dir.join(OWN);
-        eventually("BFD is up", SOON, async || {
-            let vtysh = tokio::process::Command::new("vtysh")
-                .arg("--vty_socket")
-                .arg(&vty)
-                .args(["-c", "show bfd peers brief"])
-                .output()
-                .await
-                .context("vtysh (frr) does not start")?;
-            let text = String::from_utf8_lossy(&vtysh.stdout).into_owned();
-            let is_up = |address: IpAddr| {
-                text.lines().any(|line| line.contains(&address.to_string()) && line.contains(" up"))
-            };
-            Ok(self.upstreams().all(is_up).then_some(()))
-        })
-        .await
-    }
-
-    async fn router(&mut self, dir: &Path, site: &Site, bgp: &str) -> Result<()> {
-        std::fs::create_dir_all(dir)?;
-        let at = |name: &str| dir.join(name).display().to_string();
-        for (program, text, more) in [
-            ("zebra", "", vec![]),
-            ("bfdd", BFD, vec!["--bfdctl".to_owned(), at("bfdd.sock")]),
-            ("bgpd", bgp, ["-n", "-M", "bmp"].map(str::to_owned).into()),
-        ] {
-            let file = at(&format!("{program}.conf"));
-            std::fs::write(&file, text)?;
-            let path = format!("/usr/lib/frr/{program}");
-            let exec = ["netns", "exec", &site.namespace, &path].map(str::to_owned);
-            // Our files are ours alone, so it stays root; its own group is asked for.
-            let user = ["-u", "root", "-g", "frrvty", "-P", "0", "-f", &file].map(str::to_owned);
-            let places = [("-z", "zserv.api"), ("-i", &format!("{program}.pid"))];
-            let places = places.map(|(flag, name)| [flag.to_owned(), at(name)]);
-            let vty = ["--vty_socket".to_owned(), dir.display().to_string()];
-            let all = exec.into_iter().chain(user).chain(places.into_iter().flatten());
-            let args = all.chain(vty).chain(more).collect();
-            self.running.push(start_in(dir, program, "ip", args)?);
-            // The others look for zebra once in ten seconds only.
-            eventually("zebra listens", SOON, async || {
-                Ok(dir.join("zserv.api").exists().then_some(()))
-            })
-            .await?;
-        }
-        Ok(())
+        wait_for_peers(&dir.join(OWN), &Vec::from_iter(self.upstreams())).await
     }
 
     /// The way between the POP's router and that of an upstream carries nothing, or all again.
@@ -149,8 +103,71 @@ impl Routers {
     }
 }
 
-fn neighbor(site: &Site, asn: usize) -> String {
-    let far = site.far;
+/// Waits until the router in `dir` has a BFD session with each of these.
+pub async fn wait_for_peers(dir: &Path, peers: &[IpAddr]) -> Result<()> {
+    eventually("BFD is up", SOON, async || {
+        let vtysh = tokio::process::Command::new("vtysh")
+            .arg("--vty_socket")
+            .arg(dir)
+            .args(["-c", "show bfd peers brief"])
+            .output()
+            .await
+            .context("vtysh (frr) does not start")?;
+        let text = String::from_utf8_lossy(&vtysh.stdout).into_owned();
+        let is_up = |address: IpAddr| {
+            text.lines().any(|line| line.contains(&address.to_string()) && line.contains(" up"))
+        };
+        Ok(peers.iter().copied().all(is_up).then_some(()))
+    })
+    .await
+}
+
+/// Starts zebra, bfdd and bgpd in a network namespace, with their sockets in `dir`.
+pub async fn start_router(
+    dir: &Path,
+    namespace: &str,
+    bgp: &str,
+    bgpd_flags: &[&str],
+) -> Result<Vec<Process>> {
+    let mut running = Vec::new();
+    std::fs::create_dir_all(dir)?;
+    let at = |name: &str| dir.join(name).display().to_string();
+    for (program, text, more) in [
+        ("zebra", "", vec![]),
+        ("bfdd", BFD, vec!["--bfdctl".to_owned(), at("bfdd.sock")]),
+        ("bgpd", bgp, bgpd_flags.iter().map(ToString::to_string).collect()),
+    ] {
+        let file = at(&format!("{program}.conf"));
+        std::fs::write(&file, text)?;
+        let path = format!("/usr/lib/frr/{program}");
+        let exec = ["netns", "exec", namespace, &path].map(str::to_owned);
+        // Our files are ours alone, so it stays root; its own group is asked for.
+        let user = ["-u", "root", "-g", "frrvty", "-P", "0", "-f", &file].map(str::to_owned);
+        let places = [("-z", "zserv.api"), ("-i", &format!("{program}.pid"))];
+        let places = places.map(|(flag, name)| [flag.to_owned(), at(name)]);
+        let vty = ["--vty_socket".to_owned(), dir.display().to_string()];
+        let all = exec.into_iter().chain(user).chain(places.into_iter().flatten());
+        let args = all.chain(vty).chain(more).collect();
+        running.push(start_in(dir, program, "ip", args)?);
+        // The others look for zebra once in ten seconds only.
+        eventually("zebra listens", SOON, async || {
+            Ok(dir.join("zserv.api").exists().then_some(()))
+        })
+        .await?;
+    }
+    Ok(running)
+}
+
+/// Configures a router that accepts and announces any prefix.
+pub fn bgp_config(asn: usize, id: impl Display, lines: &str) -> String {
+    format!(
+        "router bgp {asn}\n bgp router-id {id}\n no bgp ebgp-requires-policy\n \
+         no bgp network import-check\n{lines}"
+    )
+}
+
+/// Configures a neighbor that is watched by BFD.
+pub fn neighbor(far: impl Display, asn: usize) -> String {
     format!(
         " neighbor {far} remote-as {asn}\n neighbor {far} timers connect 1\n neighbor {far} bfd\n \
          neighbor {far} bfd profile fast\n"

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use pop_media::srtp::MasterKey;
 use pop_sip::sip::{
     CSeq, ClientTx, Config, Dialog, DialogId, Endpoint, Event, Flow, HeaderName, Method, NameAddr,
     Request, Response, ServerTx, Status, Uri,
@@ -15,9 +16,10 @@ use proto::time::{Duration, Instant, earlier};
 
 use super::net::{carrier_sip, pop_sip};
 use super::operator::number;
-use super::phone::{PCMA, PCMU, Phone, State, Todo, direction, mirrored, sdp};
+use super::phone::{PCMA, PCMU, Phone, State, Todo, direction, mirrored};
 pub use super::phone::{Report, Side};
-use super::plan::{CallPlan, Callee, End};
+use super::plan::{CallPlan, Callee, End, Plan};
+use super::srtp::PacketIndex;
 
 /// How long a caller holds.
 const HOLD: Duration = Duration::from_secs(1);
@@ -41,17 +43,19 @@ pub struct Carrier {
 }
 
 impl Carrier {
-    pub fn new(region: usize, seed: u64, calls: &[CallPlan]) -> Self {
-        let seed = chaos::rng::Rng::split(seed, "carrier").next_u64() + region as u64;
+    pub fn new(region: usize, run: &Plan) -> Self {
+        let is_at_pair = run.is_paired(region);
+        let seed = chaos::rng::Rng::split(run.seed, "carrier").next_u64() + region as u64;
         let mut phones = BTreeMap::new();
-        for plan in calls {
+        for plan in &run.calls {
             if plan.from == region {
-                let mut phone = Phone::new(plan, Side::Caller);
+                let mut phone = Phone::new(plan, Side::Caller, is_at_pair);
                 phone.due.insert(Todo::Call, plan.at);
                 phones.insert((plan.number, Side::Caller), phone);
             }
             if plan.to == region {
-                phones.insert((plan.number, Side::Callee), Phone::new(plan, Side::Callee));
+                let phone = Phone::new(plan, Side::Callee, is_at_pair);
+                phones.insert((plan.number, Side::Callee), phone);
             }
         }
         Self {
@@ -72,6 +76,11 @@ impl Carrier {
     /// The phones' reports.
     pub fn reports(&self) -> impl Iterator<Item = (&CallPlan, Side, &Report)> {
         self.phones.values().map(|phone| (&phone.plan, phone.side, &phone.report))
+    }
+
+    /// Returns each key that a POP has named, with the packets that came under it.
+    pub(super) fn srtp_packets(&self) -> impl Iterator<Item = &(MasterKey, Vec<PacketIndex>)> {
+        self.phones.values().flat_map(|phone| &phone.srtp).flat_map(|srtp| &srtp.received)
     }
 
     /// No phone does anything any more.
@@ -106,11 +115,14 @@ impl Carrier {
         self.drain(now);
     }
 
-    /// A packet on a phone's RTP port; RTCP is not looked at.
-    pub fn handle_rtp(&mut self, port: u16, bytes: &[u8]) {
-        let found = self.phones.values_mut().find(|phone| phone.port == port);
-        if let Some(phone) = found {
-            phone.hear(bytes);
+    /// A packet on a phone's RTP or RTCP port.
+    pub fn handle_rtp(&mut self, port: u16, bytes: &[u8], now: Instant) {
+        let found = self.phones.values_mut().find(|phone| phone.port == port & !1);
+        let Some(phone) = found else { return };
+        if phone.port == port {
+            phone.hear(bytes, now);
+        } else if let Some(srtp) = &mut phone.srtp {
+            srtp.note_rtcp(bytes);
         }
     }
 
@@ -188,7 +200,7 @@ impl Carrier {
         invite.headers.push(HeaderName::CSeq, &CSeq { number: 1, method: Method::Invite });
         invite.headers.push(HeaderName::Contact, &NameAddr::new(Uri::sip(Some(&from), local)));
         let codecs: &[u8] = if plan.transcoded { &[PCMU] } else { &[PCMU, PCMA] };
-        invite.set_body("application/sdp", sdp(phone.address(), codecs, "sendrecv"));
+        invite.set_body("application/sdp", phone.describe(codecs, "sendrecv"));
         phone.report.began = Some(now);
         phone.due.insert(Todo::GiveUp, now + GIVE_UP);
         if let End::Cancel(after) = plan.end {
@@ -333,8 +345,7 @@ impl Carrier {
             return;
         };
         let mut response = dialog.respond(&invite, Status::OK);
-        response
-            .set_body("application/sdp", sdp(phone.address(), &[phone.payload_type], "sendrecv"));
+        response.set_body("application/sdp", phone.describe(&[phone.payload_type], "sendrecv"));
         dialog.confirm();
         phone.state = State::Up { dialog };
         phone.report.status = Some(200);
@@ -359,7 +370,6 @@ impl Carrier {
         let Some(phone) = self.phones.get_mut(&key) else {
             return Response::to_request(request, Status::CALL_DOES_NOT_EXIST);
         };
-        let local = phone.address();
         match &mut phone.state {
             State::Up { dialog, .. } => {
                 if dialog.accept_request(request).is_err() {
@@ -369,6 +379,10 @@ impl Carrier {
                     let response = dialog.respond(request, Status::OK);
                     self.over(key, |_| {}, now);
                     return response;
+                }
+                if request.method == Method::Invite && phone.srtp.is_some() {
+                    phone.report.refused_reinvites += 1;
+                    return dialog.respond(request, Status::FORBIDDEN);
                 }
                 if request.method == Method::Invite
                     && let Some(tx) = phone.reinvite.take()
@@ -381,8 +395,8 @@ impl Carrier {
                 if request.method == Method::Invite {
                     let direction = mirrored(direction(&request.body));
                     let mut response = dialog.respond(request, Status::OK);
-                    response
-                        .set_body("application/sdp", sdp(local, &[phone.payload_type], direction));
+                    let answer = phone.describe(&[phone.payload_type], direction);
+                    response.set_body("application/sdp", answer);
                     phone.agree(&request.body);
                     phone.may_send = direction.starts_with("send");
                     phone.talk_again(now);
@@ -426,14 +440,14 @@ impl Carrier {
     /// A re-INVITE with another direction.
     fn offer_again(&mut self, key: PhoneKey, direction: &str, now: Instant) {
         let Some(phone) = self.phones.get_mut(&key) else { return };
-        let local = phone.address();
+        let offer = phone.describe(&[phone.payload_type], direction);
         let State::Up { dialog, .. } = &mut phone.state else { return };
         if let Some(tx) = phone.reinvite.take() {
             // Its POP may be gone, and never answer.
             self.endpoint.cancel(tx, now);
         }
         let mut invite = dialog.request(Method::Invite);
-        invite.set_body("application/sdp", sdp(local, &[phone.payload_type], direction));
+        invite.set_body("application/sdp", offer);
         let flow = Flow::udp(
             carrier_sip(self.region),
             dialog.next_hop().socket_addr().unwrap_or(pop_sip(self.region)),

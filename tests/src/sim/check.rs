@@ -1,12 +1,12 @@
 //! What must be true at the end of a run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pop_core::call::{Cdr, CdrRole, EndCause};
 use proto::control::NumberState;
 use proto::time::{Duration, Instant};
 
-use super::carrier::{Report, Side};
+use super::carrier::{Carrier, Report, Side};
 use super::operator::number;
 use super::plan::{CallPlan, Fault};
 use super::pop::PopNode;
@@ -16,6 +16,8 @@ use super::world::World;
 const BACK: Duration = Duration::from_secs(3);
 /// Standbys learn of an answer within this time: one round trip.
 const SETTLES: Duration = Duration::from_millis(500);
+/// The latest verdict of a plan, and the time to take its calls over.
+const RECOVERY: Duration = Duration::from_millis(4_500);
 
 /// The reports of both phones of one call.
 type Sides<'a> = (&'a CallPlan, Option<&'a Report>, Option<&'a Report>);
@@ -28,6 +30,10 @@ pub fn complaints(world: &World) -> Vec<String> {
     media(world, &mut found);
     survivors(world, &mut found);
     acknowledged(world, &mut found);
+    if world.plan.has_pair {
+        resumed_in_place(world, &mut found);
+        srtp_indices(world, &mut found);
+    }
     found
 }
 
@@ -168,8 +174,10 @@ fn media(world: &World, found: &mut Vec<String>) {
 /// POPs died or stood still while it was set up, or ended.
 fn overlaps_loss(world: &World, plan: &CallPlan, from: Instant, until: Instant) -> bool {
     world.plan.faults.iter().any(|(at, fault)| match fault {
-        Fault::KillPop(region, _, lasts) | Fault::PausePop(region, _, lasts) => {
-            [plan.from, plan.to].contains(region) && *at < until && *at + *lasts > from
+        Fault::KillPop(region, _, lasts)
+        | Fault::PausePop(region, _, lasts)
+        | Fault::CutOff(region, _, lasts) => {
+            world.plan.involves(plan, *region) && *at < until && *at + *lasts > from
         }
         _ => false,
     })
@@ -181,13 +189,14 @@ fn died_setting_up(world: &World, plan: &CallPlan, caller: Option<&Report>) -> b
     let Some(began) = caller.and_then(|report| report.began) else { return false };
     let answered = caller.and_then(|report| report.answered);
     let until = answered.map_or(began + Duration::from_secs(70), |at| at + SETTLES);
+    let is_entry = |region: &usize| world.plan.address_of(*region) == plan.from;
     world.plan.faults.iter().any(|(at, fault)| match fault {
         Fault::KillPop(region, _, lasts) => {
-            *region == plan.from && *at < until && *at + *lasts + BACK > began
+            is_entry(region) && *at < until && *at + *lasts + BACK > began
         }
         // What it never heard of.
         Fault::PausePop(region, _, lasts) => {
-            *region == plan.from && answered.is_none() && *at < until && *at + *lasts + BACK > began
+            is_entry(region) && answered.is_none() && *at < until && *at + *lasts + BACK > began
         }
         _ => false,
     })
@@ -196,7 +205,7 @@ fn died_setting_up(world: &World, plan: &CallPlan, caller: Option<&Report>) -> b
 /// A POP was drained while it was up.
 fn overlaps_drain(world: &World, plan: &CallPlan, from: Instant, until: Instant) -> bool {
     world.plan.faults.iter().any(|(at, fault)| {
-        let ours = |region: &usize| [plan.from, plan.to].contains(region);
+        let ours = |region: &usize| world.plan.involves(plan, *region);
         matches!(fault, Fault::Drain(region, _) if ours(region) && *at < until && *at > from)
     })
 }
@@ -219,6 +228,39 @@ fn survivors(world: &World, found: &mut Vec<String>) {
     }
 }
 
+/// The carrier of a pair gets no re-INVITE, and each call that ends long enough after a fault is heard to its end.
+fn resumed_in_place(world: &World, found: &mut Vec<String>) {
+    for (plan, caller, callee) in sides(world) {
+        let (Some(caller), Some(callee)) = (caller, callee) else { continue };
+        let call = plan.number;
+        if caller.refused_reinvites + callee.refused_reinvites > 0 {
+            found.push(format!("call {call} got a re-INVITE that its carrier does not follow"));
+        }
+        let (Some(answered), Some(_)) = (caller.answered, callee.answered) else { continue };
+        let Some(quiet) = caller.quiet.into_iter().chain(callee.quiet).min() else { continue };
+        let faults = world.plan.faults.iter().map(|(at, _)| *at);
+        let last_event = faults.filter(|at| *at < quiet).fold(answered, Instant::max);
+        let is_heard = |side: &Report| side.last_heard.is_some_and(|at| at + SETTLES >= quiet);
+        let is_guarded = !overlaps_loss(world, plan, answered, answered + SETTLES);
+        if is_guarded && last_event + RECOVERY < quiet && !(is_heard(caller) && is_heard(callee)) {
+            let last = [caller.last_heard, callee.last_heard];
+            found.push(format!("call {call} ended at {quiet}, and was last heard at {last:?}"));
+        }
+    }
+}
+
+fn srtp_indices(world: &World, found: &mut Vec<String>) {
+    let mut by_key: BTreeMap<Vec<u8>, BTreeSet<_>> = BTreeMap::new();
+    for (key, packets) in world.carriers.iter().flat_map(Carrier::srtp_packets) {
+        let seen = by_key.entry(key.bytes()).or_default();
+        let repeated = packets.iter().find(|packet| !seen.insert(**packet));
+        found.extend(repeated.map(|packet| format!("{packet:?} was sent twice under one key")));
+    }
+    if by_key.values().all(BTreeSet::is_empty) {
+        found.push("no SRTP packet was received".into());
+    }
+}
+
 /// A cut between its POPs while it was up, or shortly before.
 fn is_disturbed(world: &World, plan: &CallPlan, from: Instant, until: Instant) -> bool {
     world.plan.faults.iter().any(|(at, fault)| match fault {
@@ -226,15 +268,15 @@ fn is_disturbed(world: &World, plan: &CallPlan, from: Instant, until: Instant) -
             let ours = super::net::pair(plan.from, plan.to) == *ends;
             ours && *at < until && *at + *lasts + Duration::from_secs(5) > from
         }
-        Fault::KillPop(region, _, lasts) | Fault::PausePop(region, _, lasts) => {
-            let ours = [plan.from, plan.to].contains(region);
+        Fault::KillPop(region, _, lasts)
+        | Fault::PausePop(region, _, lasts)
+        | Fault::CutOff(region, _, lasts)
+        | Fault::Drain(region, lasts) => {
+            // Calls of the third POP may have moved to the pair.
+            let ours = world.plan.involves(plan, *region) || world.plan.has_pair;
             ours && *at < until && *at + *lasts + Duration::from_secs(5) > from
         }
-        Fault::Drain(region, lasts) => {
-            let ours = [plan.from, plan.to].contains(region);
-            ours && *at < until && *at + *lasts + Duration::from_secs(5) > from
-        }
-        Fault::CutRaft(..) | Fault::Crash(..) | Fault::CrashAll(_) | Fault::CutOff(..) => false,
+        Fault::CutRaft(..) | Fault::Crash(..) | Fault::CrashAll(_) => false,
     })
 }
 

@@ -35,6 +35,7 @@ pub mod plan;
 pub mod pop;
 pub mod rooms;
 pub mod scale;
+mod srtp;
 pub mod staffing;
 pub mod trace;
 mod world;

@@ -13,6 +13,7 @@ use proto::time::{Duration, Instant};
 
 use super::net::{REGIONS, carrier_sip, pop_sip};
 use super::plan::{FIRST_CALL, Plan};
+use super::pop;
 
 /// Names of the POPs, by region.
 pub const POPS: [&str; REGIONS] = ["fra1", "iad1", "sin1"];
@@ -51,6 +52,8 @@ pub struct Operator {
     pub epochs: BTreeMap<String, u64>,
     /// Commands refused, in words.
     pub refused: Vec<String>,
+    /// How each POP registers, by region.
+    pops: Vec<Command>,
     registrations: u64,
     steered: u64,
 }
@@ -67,7 +70,7 @@ pub struct PendingProposal {
 impl Operator {
     pub fn new(plan: &Plan) -> Self {
         let mut queue: VecDeque<(Instant, Command)> =
-            provisioning().into_iter().map(|kind| (Instant::ZERO, kind)).collect();
+            provisioning(plan).into_iter().map(|kind| (Instant::ZERO, kind)).collect();
         queue.extend(plan.cap.clone().map(|cap| (Instant::ZERO, operator(Kind::PutCap(cap)))));
         for (n, (_, command)) in queue.iter_mut().enumerate() {
             command.request_id = format!("provision-{n}");
@@ -90,6 +93,7 @@ impl Operator {
             acknowledged: Vec::new(),
             epochs: BTreeMap::new(),
             refused: Vec::new(),
+            pops: (0..REGIONS).map(|region| registration(region, plan)).collect(),
             registrations: 0,
             steered: 0,
         }
@@ -97,7 +101,7 @@ impl Operator {
 
     /// A POP registers anew: its process is another one, or was found lost.
     pub fn register(&mut self, region: usize, now: Instant) {
-        let mut command = registration(region);
+        let Some(mut command) = self.pops.get(region).cloned() else { return };
         self.registrations += 1;
         command.request_id = format!("register-{}", self.registrations);
         // Behind what is asked now.
@@ -181,24 +185,25 @@ fn operator(kind: Kind) -> Command {
     Command { request_id: String::new(), principal: "operator/sim".into(), kind: Some(kind) }
 }
 
-fn registration(region: usize) -> Command {
+fn registration(region: usize, plan: &Plan) -> Command {
     let pop_id = POPS.get(region).copied().unwrap_or_default();
     let pop = Pop {
         pop_id: pop_id.into(),
         region: format!("region-{region}"),
         overlay_address: "198.18.0.9:4433".into(),
-        sip_addresses: vec![format!("udp:{}", pop_sip(region))],
+        sip_addresses: vec![format!("udp:{}", pop_sip(plan.address_of(region)))],
+        partner: plan.partner(region).map(|it| pop::pop_id(it).to_string()).unwrap_or_default(),
         version: "sim".into(),
         ..Pop::default()
     };
     Command { principal: format!("pop/{pop_id}"), ..operator(Kind::RegisterPop(pop)) }
 }
 
-fn provisioning() -> Vec<Command> {
+fn provisioning(plan: &Plan) -> Vec<Command> {
     let mut commands = Vec::new();
-    commands.extend((0..REGIONS).map(registration));
+    commands.extend((0..REGIONS).map(|region| registration(region, plan)));
     for (region, pop_id) in POPS.into_iter().enumerate() {
-        commands.push(operator(Kind::PutTrunk(Trunk {
+        let mut trunk = Trunk {
             trunk_id: trunk_id(region),
             pop_ids: vec![pop_id.into()],
             host: carrier_sip(region).ip().to_string(),
@@ -206,7 +211,14 @@ fn provisioning() -> Vec<Command> {
             transport: Transport::Udp.into(),
             sources: vec![carrier_sip(region).ip().to_string()],
             ..Trunk::default()
-        })));
+        };
+        if let Some(partner) = plan.partner(region) {
+            trunk.pop_ids.push(pop::pop_id(partner).to_string());
+            for setting in ["media_encryption=required", "failover.reinvite=false"] {
+                proto::profile::set(&mut trunk, setting).expect("a setting of trunks");
+            }
+        }
+        commands.push(operator(Kind::PutTrunk(trunk)));
     }
     for (region, prefix) in PREFIXES.into_iter().enumerate() {
         let candidate = RouteCandidate::new(&trunk_id(region), 1, 1);

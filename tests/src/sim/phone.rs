@@ -9,6 +9,7 @@ use proto::time::{Duration, Instant, earlier};
 
 use super::net::carrier_sip;
 use super::plan::{CallPlan, End};
+use super::srtp::Srtp;
 
 const PACKET: Duration = Duration::from_millis(20);
 const FIRST_PORT: u16 = 30_000;
@@ -45,6 +46,9 @@ pub struct Report {
     /// RTP packets.
     pub sent: u64,
     pub received: u64,
+    pub last_heard: Option<Instant>,
+    /// Re-INVITEs that it has refused, because its carrier follows none.
+    pub refused_reinvites: u64,
     /// Received, but of another call or side.
     pub foreign: u64,
     /// Offered hold, and was answered.
@@ -89,6 +93,8 @@ pub(super) struct Phone {
     /// The next thing to do by the plan.
     pub(super) due: BTreeMap<Todo, Instant>,
     pub(super) reinvite: Option<ClientTx>,
+    /// Only behind the carrier of a pair.
+    pub(super) srtp: Option<Srtp>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -104,7 +110,7 @@ pub(super) enum Todo {
 }
 
 impl Phone {
-    pub(super) fn new(plan: &CallPlan, side: Side) -> Self {
+    pub(super) fn new(plan: &CallPlan, side: Side, is_at_pair: bool) -> Self {
         let offset = if side == Side::Callee { 2 } else { 0 };
         let port = FIRST_PORT + 4 * u16::try_from(plan.number).unwrap_or(0) + offset;
         Self {
@@ -120,12 +126,18 @@ impl Phone {
             next_packet: None,
             due: BTreeMap::new(),
             reinvite: None,
+            srtp: is_at_pair.then(|| Srtp::new(port)),
         }
     }
 
     pub(super) fn address(&self) -> SocketAddr {
         let region = if self.side == Side::Caller { self.plan.from } else { self.plan.to };
         SocketAddr::new(carrier_sip(region).ip(), self.port)
+    }
+
+    pub(super) fn describe(&self, codecs: &[u8], direction: &str) -> Bytes {
+        let plain = sdp(self.address(), codecs, direction);
+        self.srtp.as_ref().map(|srtp| srtp.describe(&plain)).unwrap_or(plain)
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
@@ -177,10 +189,18 @@ impl Phone {
         packet.extend((u32::from(self.port)).to_be_bytes());
         packet.extend(mark(self.plan.number, self.side));
         packet.resize(12 + SAMPLES as usize, 0x55);
+        if let Some(srtp) = &mut self.srtp {
+            packet = srtp.protect(packet);
+        }
         Some((remote, packet.into()))
     }
 
-    pub(super) fn hear(&mut self, bytes: &[u8]) {
+    pub(super) fn hear(&mut self, bytes: &[u8], now: Instant) {
+        let opened = match self.srtp.as_mut().map(|srtp| srtp.open(bytes)) {
+            Some(None) => return,
+            opened => opened.flatten(),
+        };
+        let bytes = opened.as_deref().unwrap_or(bytes);
         // A POP sends silence of its own, in PCMU or PCMA, while neither party has begun.
         let payload = bytes.get(12..).unwrap_or_default();
         if [[0xff; SAMPLES as usize], [0xd5; SAMPLES as usize]].iter().any(|it| it == payload) {
@@ -189,6 +209,7 @@ impl Phone {
         let other = if self.side == Side::Caller { Side::Callee } else { Side::Caller };
         let expected = mark(self.plan.number, other);
         self.report.received += 1;
+        self.report.last_heard = Some(now);
         let same_codec = !self.plan.transcoded;
         if same_codec && bytes.get(12..12 + expected.len()) != Some(&expected) {
             self.report.foreign += 1;
@@ -200,6 +221,9 @@ impl Phone {
         let text = String::from_utf8_lossy(body);
         let Some((_, codecs)) = audio(&text) else { return };
         self.remote = media_address(body);
+        if let Some(srtp) = &mut self.srtp {
+            srtp.agree(&text);
+        }
         self.payload_type = codecs.first().copied().unwrap_or(self.payload_type);
     }
 

@@ -99,6 +99,10 @@ pub enum Mutation {
     ParkNothing,
     /// A POP is not told that it has lost sight of the others.
     BlindToCuts,
+    /// A POP that was cut off learns 3 s too late that it was fenced.
+    LearnOfFenceLate,
+    /// Every seventh RTP packet that a POP makes is sent twice.
+    RepeatPackets,
 }
 
 /// A run.
@@ -114,6 +118,9 @@ pub struct Plan {
     /// The POP of this region lies to the others.
     pub liar: Option<usize>,
     pub cap: Option<proto::control::Cap>,
+    /// The POPs of the first two regions are an active/standby pair, at the address of the first. Its carrier
+    /// requires SRTP and refuses every re-INVITE.
+    pub has_pair: bool,
 }
 
 /// Provisioning is over, calls begin.
@@ -137,6 +144,7 @@ impl Plan {
             mutation: None,
             liar: None,
             cap: None,
+            has_pair: false,
         }
     }
 
@@ -265,6 +273,57 @@ impl Plan {
         let death = Fault::KillPop(0, Duration::from_secs(1), Duration::from_secs(6));
         plan.faults.push((FIRST_CALL + Duration::from_millis(SPREAD_MS), death));
         plan
+    }
+
+    /// One POP at a time is killed, paused, cut off or drained, and mostly the active one of a pair.
+    pub fn paired(seed: u64) -> Self {
+        let mut plan = Self { has_pair: true, ..Self::calm(seed) };
+        let mut rng = Rng::split(seed, "pair");
+        plan.calls.truncate(CALLS / 2);
+        plan.prolong(&mut rng);
+        for call in &mut plan.calls {
+            (call.from, call.to) = (call.from / 2 * 2, call.to / 2 * 2);
+            // The carrier of the pair would refuse the re-INVITE.
+            call.hold_after.take_if(|_| call.to == 0);
+        }
+        let mut active = 0;
+        let mut at = FIRST_CALL + Duration::from_millis(5_000 + rng.below(4_000));
+        for _ in 0..4 {
+            let region = if rng.below(4) == 0 { pick(&mut rng, REGIONS) } else { active };
+            let verdict = Duration::from_millis(700 + rng.below(2_500));
+            let lasts = Duration::from_millis(500 + rng.below(6_500));
+            let fault = match rng.below(4) {
+                0 => Fault::KillPop(region, verdict, lasts),
+                1 => Fault::PausePop(region, verdict, lasts),
+                2 if plan.is_paired(region) => Fault::CutOff(region, Loss::Mesh, lasts),
+                _ => Fault::Drain(region, lasts),
+            };
+            plan.faults.push((at, fault));
+            if region == active {
+                active = 1 - active;
+            }
+            at += lasts.max(verdict) + Duration::from_millis(5_000 + rng.below(3_000));
+        }
+        plan
+    }
+
+    pub const fn is_paired(&self, region: usize) -> bool {
+        self.has_pair && region < 2
+    }
+
+    /// Returns the region whose address the POP of this one has.
+    pub const fn address_of(&self, region: usize) -> usize {
+        if self.is_paired(region) { 0 } else { region }
+    }
+
+    /// Returns the other POP of the pair.
+    pub fn partner(&self, region: usize) -> Option<usize> {
+        self.is_paired(region).then(|| 1 - region)
+    }
+
+    /// Whether a call began with a leg at the POP of this region, or at its partner.
+    pub fn involves(&self, call: &CallPlan, region: usize) -> bool {
+        [call.from, call.to].contains(&self.address_of(region))
     }
 
     /// Calls are up when something happens to their POPs.

@@ -13,6 +13,7 @@ use sha2::{Digest, Sha256};
 
 use super::net::pop_sip;
 use super::operator::POPS;
+use super::plan::Plan;
 
 /// Which of a leg's sockets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,6 +45,8 @@ pub struct PopNode {
     pub epoch: u64,
     /// The latest it had.
     pub known: u64,
+    /// It is registering again to leave its calls to its partner.
+    pub is_yielding: bool,
     /// What came on streams while it stood still.
     pub missed: Vec<(usize, Wire, StreamEvent)>,
 }
@@ -62,6 +65,7 @@ pub(super) fn config(region: usize, seed: u64) -> PopConfig {
         media_shared: false,
         media_threads: 2,
         heir: None,
+        partner: None,
         residency: false,
         strict_residency: false,
         inherit: Vec::new(),
@@ -86,6 +90,20 @@ pub(super) fn media_config(id: &PopId, seed: u64) -> MediaConfig {
 
 impl PopNode {
     pub fn new(region: usize, seed: u64) -> Self {
+        Self::configured(region, seed, |_| {})
+    }
+
+    /// Starts the process of a POP that has had `life` earlier ones.
+    pub fn in_plan(region: usize, plan: &Plan, life: u64) -> Self {
+        Self::configured(region, plan.seed.wrapping_add(life), |config| {
+            let address = pop_sip(plan.address_of(region));
+            config.sip = vec![(Transport::Udp, address)];
+            config.media_addresses = address.ip().into();
+            config.partner = plan.partner(region).map(pop_id);
+        })
+    }
+
+    fn configured(region: usize, seed: u64, change: impl FnOnce(&mut PopConfig)) -> Self {
         let id = pop_id(region);
         let seed = chaos::rng::Rng::split(seed, id.as_str()).next_u64();
         let mut media = Media::new(media_config(&id, seed), Instant::ZERO);
@@ -93,10 +111,12 @@ impl PopNode {
             let keys = RelayKeys::new(key_share(region, other), key_share(other, region));
             media.handle_relay_keys(&pop_id(other), keys);
         }
+        let mut config = config(region, seed);
+        change(&mut config);
         Self {
             region,
             id,
-            pop: Pop::new(config(region, seed), Instant::ZERO),
+            pop: Pop::new(config, Instant::ZERO),
             media,
             sockets: BTreeMap::new(),
             accepted: BTreeMap::new(),
@@ -108,6 +128,7 @@ impl PopNode {
             life: 0,
             epoch: 0,
             known: 0,
+            is_yielding: false,
             missed: Vec::new(),
         }
     }

@@ -160,6 +160,39 @@ fn calls_of_each_named_profile_that_follows_a_move_survive_their_pop() {
     a_call_of_each_flow_moves("profiles");
 }
 
+#[test]
+fn a_pair_keeps_encrypted_calls_through_a_kill_a_return_and_a_drain() {
+    run(async {
+        let mut drill = small("floating-address")?;
+        drill.load.new = None;
+        drill.verdict.new_calls = None;
+        // How fast is for the full drill; a busy machine is slow.
+        (drill.verdict.gap, drill.verdict.drain_gap) = Default::default();
+        drill.verdict.two_way = Duration::from_secs(2);
+        drill.faults[0].lasts = Some(Duration::from_secs(2));
+        drill.faults[1].at = Duration::from_secs(10);
+        let run = serves_every_caller(drill).await?;
+        assert!(run.calls.iter().all(|call| call.touched && call.moves == 0), "{:?}", run.calls);
+        Ok(())
+    });
+}
+
+/// The same carrier, and the same faults, at two POPs with an address each.
+#[test]
+fn long_without_a_pair_those_calls_are_lost() {
+    run(async {
+        let mut drill = small("floating-address")?;
+        drill.mesh.pairs.clear();
+        drill.load.new = None;
+        drill.faults.truncate(1);
+        drill.abort.silent_for = Duration::from_secs(2);
+        let outcome = drill::perform(drill, &Settings::once()?, &mut Screen::stdout()).await?;
+        let calls = &outcome.runs[0].calls;
+        assert!(calls.iter().all(|call| call.audio_result.lost.is_some()), "{calls:?}");
+        Ok(())
+    });
+}
+
 /// Ten calls are each flow on UDP and on TLS.
 #[test]
 fn calls_of_registered_phones_survive_their_pop() {

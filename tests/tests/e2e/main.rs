@@ -4,6 +4,7 @@
 #![allow(clippy::indexing_slicing, clippy::print_stdout, reason = "a test may panic and speak")]
 
 mod accounts;
+mod address_commands;
 mod alerts;
 mod announce;
 mod app_nodes;
@@ -27,6 +28,7 @@ mod explain;
 mod facts;
 mod failover_proof;
 mod faults;
+mod floating;
 mod fraud;
 mod garbage;
 mod inherited;

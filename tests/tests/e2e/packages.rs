@@ -17,7 +17,7 @@ const PIDS: &str = "pidof pop-node control-plane";
 const NEEDRESTART: &str = r#"perl -e 'do $_ for glob "/etc/needrestart/conf.d/voxmesh-*.conf";
     %rules = %{$nrconf{override_rc}};
     @kept = grep { $unit = "$_.service"; grep { $unit =~ $_ && !$rules{$_} } keys %rules } @ARGV;
-    die "kept: @kept" if "ssh @kept" ne "@ARGV"' ssh pop-node pop-announce control-plane control-signer"#;
+    die "kept: @kept" if "ssh @kept" ne "@ARGV"' ssh pop-node pop-announce pop-floating-address control-plane control-signer"#;
 
 /// The operator's computer and the hosts from 192.0.2.1 on.
 struct Site {

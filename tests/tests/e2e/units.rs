@@ -354,7 +354,9 @@ fn pki_renew_says_when_it_shortens() -> Result<()> {
 fn systemd_takes_the_units_and_never_gives_up_on_them() -> Result<()> {
     let host = Host::alone()?;
     host.run("make install")?;
-    for name in ["control-plane", "control-signer", "pop-node", "pop-announce"] {
+    for name in
+        ["control-plane", "control-signer", "pop-node", "pop-announce", "pop-floating-address"]
+    {
         let unit = Unit::shipped(name)?;
         assert_eq!(unit.value("Unit", "StartLimitIntervalSec")?, "0");
         assert_eq!(unit.value("Service", "Restart")?, "always");

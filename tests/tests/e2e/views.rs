@@ -19,7 +19,7 @@ use tokio::process::{Child, Command};
 use crate::moved::MOVED;
 use crate::run;
 
-const INVENTORY: [&str; 11] = [
+const INVENTORY: [&str; 12] = [
     "overview",
     "control-plane",
     "findings",
@@ -31,6 +31,7 @@ const INVENTORY: [&str; 11] = [
     "trunks/carrier-iad1/stats",
     "unknown-sources",
     "drills/preview?pop=iad1",
+    "drills/trunks",
 ];
 const CALLS: [&str; 4] = ["calls", "calls?pop=fra1", "calls/a84b4c76", "trunks/carrier-iad1/trace"];
 const QUESTIONS: &str = r#"control_pop_questions_total{result="asked"}"#;

@@ -61,6 +61,8 @@ pub struct Regions {
     pub regions: Vec<Region>,
     /// The site of each POP that is a member of one.
     pub members: BTreeMap<String, String>,
+    /// Active/standby pairs, each with the POP that begins as the active one first.
+    pub pairs: Vec<[String; 2]>,
     /// Round trip between POPs.
     pub rtt: Duration,
     /// Upper bound of the extra delay of each packet; zero in drill files.
@@ -183,6 +185,8 @@ pub struct Targets {
     pub audio_back: Limits,
     /// Longest time between two packets of either side.
     pub gap: Limits,
+    /// The same from each drain until the next fault, in a mesh with a pair.
+    pub drain_gap: Limits,
     /// Until both sides hear without pauses and holes again.
     pub whole: Option<RecoveryTarget>,
     /// How long both sides must then be heard.
@@ -261,6 +265,10 @@ impl Drill {
 
     pub fn has_rooms(&self) -> bool {
         self.load.flows.iter().any(|flow| flow.to == ROOM)
+    }
+
+    pub const fn has_pairs(&self) -> bool {
+        !self.mesh.pairs.is_empty()
     }
 
     pub const fn has_domains(&self) -> bool {

@@ -60,6 +60,8 @@ struct RawRegion {
     apps: Vec<String>,
     #[serde(default)]
     sites: BTreeMap<String, Vec<String>>,
+    #[serde(default)]
+    pairs: Vec<[String; 2]>,
 }
 
 #[derive(Deserialize)]
@@ -122,6 +124,8 @@ struct RawVerdict {
     audio_back: RawLimits,
     #[serde(default)]
     gap: RawLimits,
+    #[serde(default)]
+    drain_gap: RawLimits,
     whole: Option<RawWhole>,
     two_way_for: String,
     new_calls: Option<String>,
@@ -185,6 +189,10 @@ impl RawDrill {
         if verdict.new_calls.is_some() {
             ensure!(load.new.is_some(), "verdict.new_calls: needs a [load.new] section");
         }
+        ensure!(
+            verdict.drain_gap == Limits::default() || !mesh.pairs.is_empty(),
+            "verdict.drain_gap: needs pairs in a region; use gap instead"
+        );
         // Lines of a file are no lines of a page.
         let about = self.about.split_whitespace().collect::<Vec<_>>().join(" ");
         let title = self.title;
@@ -210,6 +218,7 @@ impl RawMesh {
         let mut pops = BTreeSet::new();
         let mut regions = Vec::new();
         let mut members = BTreeMap::new();
+        let mut pairs = Vec::new();
         for raw in self.region {
             ensure!(!raw.pops.is_empty(), "region {}: pops: name at least one", raw.name);
             for pop in &raw.pops {
@@ -226,6 +235,12 @@ impl RawMesh {
                 let is_new = members.insert(pop.clone(), site.clone()).is_none();
                 ensure!(is_new, "region {}: POP {pop} is in two sites", raw.name);
             }
+            let mut paired = BTreeSet::new();
+            for pop in raw.pairs.iter().flatten() {
+                ensure!(raw.pops.contains(pop), "region {}: pairs: add {pop} to pops", raw.name);
+                ensure!(paired.insert(pop), "region {}: pairs: {pop} is listed twice", raw.name);
+            }
+            pairs.extend(raw.pairs);
             for pop in raw.apps.iter().filter_map(|node| node.strip_suffix(CHILD_SUFFIX)) {
                 let is_here = raw.pops.iter().any(|id| id == pop);
                 ensure!(
@@ -257,6 +272,7 @@ impl RawMesh {
         Ok(Regions {
             regions,
             members,
+            pairs,
             rtt: duration(&self.rtt).context("rtt")?,
             jitter: Duration::ZERO,
             loss: self.loss.map_or(Ok(0.0), |loss| percent(&loss)).context("loss")? / 100.0,
@@ -373,6 +389,7 @@ impl RawVerdict {
                 .transpose()?,
             audio_back: self.audio_back.checked().context("audio_back")?,
             gap: self.gap.checked().context("gap")?,
+            drain_gap: self.drain_gap.checked().context("drain_gap")?,
             whole: self.whole.map(RawWhole::checked).transpose()?,
             two_way: duration(&self.two_way_for).context("two_way_for")?,
             new_calls: self

@@ -18,9 +18,9 @@ function roleNames(roles: Role[]): string[] {
   });
 }
 
-function hostState({ roles }: Host): State {
+function hostState({ roles, standby }: Host): State {
   const down = roles.filter((role) => !role.is_up);
-  if (down.length === 0) return { tone: "ok", word: "Up" };
+  if (down.length === 0) return { tone: "ok", word: standby ? "Standby" : "Up" };
   if (down.length === roles.length) return { tone: "danger", word: "Lost" };
   return { tone: "danger", word: `${list(roleNames(down))} down` };
 }

@@ -62,7 +62,8 @@ function Figures(overview: Overview) {
   const lost = pops.filter((pop) => pop.state === "lost").length;
   const cordoned = pops.filter((pop) => pop.cordoned && pop.state !== "lost").length;
   const serving = pops.filter((pop) => pop.state === "serving").length;
-  const unhealthy = pops.length - lost - cordoned - serving;
+  const standby = pops.filter((pop) => pop.state === "standby").length;
+  const unhealthy = pops.length - lost - cordoned - serving - standby;
   return (
     <dl class="card figures">
       <Figure
@@ -90,6 +91,7 @@ function Figures(overview: Overview) {
         {lost > 0 && <Status tone="danger" word={`${lost} lost`} />}
         {unhealthy > 0 && <Status tone="warn" word={`${unhealthy} unhealthy`} />}
         {cordoned > 0 && <Status tone="idle" word={`${cordoned} cordoned`} />}
+        {standby > 0 && <Status tone="ok" word={`${standby} standby`} />}
         {serving === pops.length &&
           (serving ? <Status tone="ok" word="All take calls" /> : "None has joined")}
       </Figure>

@@ -266,6 +266,7 @@ function PopDetail({ pop, overview }: { pop: Pop; overview: Overview }) {
   const facts = {
     State: words(pop.detail),
     Site: pop.site && <a href={url`/pops/${SITE_PREFIX + pop.site}`}>{pop.site}</a>,
+    Partner: pop.partner && <PopLink id={pop.partner} />,
     Region: pop.region,
     City: pop.location?.city,
     Version: pop.version,

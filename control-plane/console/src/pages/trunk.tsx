@@ -22,7 +22,7 @@ import { messageText } from "../call/layout";
 import { count, list, moment, percent, seconds, sum, words } from "../format";
 import { CallLink, Failure, Incomplete, Loaded, OpenButton, Page, PopLink, share } from "../page";
 import { reportedState } from "../status";
-import { addressOf, FailoverStatus, useTrunks } from "./trunks";
+import { addressOf, FailoverStatus, useOutcomes, useTrunks } from "./trunks";
 
 /** A number reserved for fiction, which reaches nobody. */
 const FICTITIOUS_NUMBER = "+12025550100";
@@ -290,12 +290,17 @@ export function TrunkPage({ id }: { id: string }) {
   const [since, setSince] = useParam("since", "15m");
   const query = useQuery("GET /v1/trunks/{trunk_id}/stats", { trunk_id: id, since });
   const trunk = useTrunks().data?.trunks.find((trunk) => trunk.trunk_id === id);
+  const outcome = useOutcomes();
   const facts = trunk && {
     Address: addressOf(trunk),
     POPs: list(trunk.pop_ids ?? []),
     Sources: list(trunk.sources ?? [], 3),
     Codecs: trunk.codecs?.join(", ") || "All",
-    ...(!trunk.profile?.phone && { Failover: <FailoverStatus trunk={trunk} /> }),
+    ...(!trunk.profile?.phone && {
+      Failover: <FailoverStatus trunk={trunk} />,
+      "If a POP fails": outcome(id, "pop_loss"),
+      "If a region fails": outcome(id, "region_loss"),
+    }),
   };
   return (
     <Page title={id} parent={{ title: "Trunks", href: "/trunks" }} query={query}>

@@ -1,4 +1,4 @@
-import { Card, type Columns, Command, Empty, Input, Status, Table } from "ui";
+import { Card, type Columns, Command, Empty, Input, type State, Status, Table } from "ui";
 import { SLOW } from "ui/query";
 import { useParam } from "ui/router";
 import { type Reply, useQuery } from "../api";
@@ -16,6 +16,24 @@ export const useTrunkIds = () =>
 
 export const addressOf = ({ host, port }: Trunk) =>
   host ? `${host}${port ? `:${port}` : ""}` : "Inbound only";
+
+type Outcomes = Reply<"GET /v1/drills/trunks">["trunks"][number];
+
+const OUTCOMES: Record<Outcomes["pop_loss"], State> = {
+  kept: { tone: "ok", word: "Kept at its address" },
+  moved: { tone: "ok", word: "Moved" },
+  called_back: { tone: "warn", word: "Called back" },
+  lost: { tone: "idle", word: "Lost" },
+};
+
+/** Follows what the loss of a POP or a region would do to the calls of each trunk. */
+export function useOutcomes() {
+  const trunks = useQuery("GET /v1/drills/trunks", {}, SLOW).data?.trunks;
+  return (id: string, loss: "pop_loss" | "region_loss") => {
+    const outcome = trunks?.find(({ trunk }) => trunk === id)?.[loss];
+    return outcome && <Status {...OUTCOMES[outcome]} />;
+  };
+}
 
 /** Shows whether a trunk's carrier has followed test calls to its standbys. Phone accounts have no such test. */
 export function FailoverStatus({ trunk }: { trunk: Trunk }) {
@@ -35,7 +53,7 @@ export function FailoverStatus({ trunk }: { trunk: Trunk }) {
     test && result !== "unproved" && new Date(Number(test.tested_ms)).toJSON().slice(0, 10),
     result === "unproved" && proof?.tests?.some((test) => test.expired) && "Expired",
     result === "unproved" && hasTests && `${plural(missing.length, "test")} missing`,
-    trunk.profile?.failover?.reinvite === false && "Calls do not move",
+    trunk.profile?.failover?.reinvite === false && "No re-INVITE",
   ];
   return (
     <span class="row">
@@ -94,6 +112,7 @@ export function TrunksPage() {
   const [filter, setFilter] = useParam("q");
   const trunks = useTrunks();
   const stats = useQuery("GET /v1/trunk-stats", {});
+  const outcome = useOutcomes();
   const loads = new Map(stats.data?.trunks.map((load) => [load.trunk, load]));
   const rows = (trunks.data?.trunks ?? [])
     .filter((trunk) => matches(filter, trunk.trunk_id, trunk.host))
@@ -117,6 +136,7 @@ export function TrunksPage() {
       ),
     Address: ({ trunk }) => <span class="secondary">{addressOf(trunk)}</span>,
     POPs: ({ trunk }) => list(trunk.pop_ids ?? []) || undefined,
+    "If a POP fails": ({ id }) => outcome(id, "pop_loss"),
     Failover: ({ trunk }) => <FailoverStatus trunk={trunk} />,
     "#Calls": ({ load }) => load && count(load.calls),
     "#Attempts": ({ load }) => load && count(load.attempts),

@@ -138,6 +138,12 @@ fn check_pop(pop: &Pop, principal: &str) -> Check {
     if !pop.site.is_empty() {
         label("site", &pop.site)?;
     }
+    if !pop.partner.is_empty() {
+        label("partner", &pop.partner)?;
+        if pop.runs_apps || pop.partner == pop.pop_id {
+            return Err(Violation::new("partner", "must be another POP, and empty with runs_apps"));
+        }
+    }
     overlay_addresses(&pop.overlay_address)?;
     if pop.runs_apps && !pop.sip_addresses.is_empty() {
         return Err(Violation::new("sip_addresses", "must be empty with runs_apps"));

@@ -79,12 +79,14 @@ fn find_missing(
     if origins.is_empty() {
         origins.extend(trunk.pop_ids.first());
     }
-    let is_missing = |id: &&String| {
-        origins.iter().any(|origin| origin != id)
-            && !tests().any(|test| test.proved && test.standby_pop_id == **id)
+    // To a carrier, the two POPs of a pair are one address, at which only the active one takes a test call.
+    let is_missing = |pop: &&Pop| {
+        let is_here = |id: &String| *id == pop.pop_id || *id == pop.partner;
+        !origins.iter().all(|origin| is_here(origin))
+            && !tests().any(|test| test.proved && is_here(&test.standby_pop_id))
     };
-    let standbys = pops.iter().filter(|pop| may_carry(trunk, pop)).map(|pop| &pop.pop_id);
-    standbys.filter(is_missing).take(MISSING_MAX).cloned().collect()
+    let standbys = pops.iter().filter(|pop| !pop.standby && may_carry(trunk, pop));
+    standbys.filter(is_missing).take(MISSING_MAX).map(|pop| pop.pop_id.clone()).collect()
 }
 
 impl<S: Store> State<S> {

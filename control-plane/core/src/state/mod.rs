@@ -33,6 +33,7 @@ mod links;
 mod members;
 pub(crate) mod numbers;
 mod objects;
+mod pairs;
 mod pops;
 mod porting;
 mod prices;

@@ -40,9 +40,12 @@ impl<S: Store> State<S> {
         let expired = false;
         let fenced = false;
         let pop = Pop { location, sickness: None, ..pop.clone() };
-        let pop = Pop { epoch, expired, fenced, cordoned, draining, ..pop };
+        let mut pop = Pop { epoch, expired, fenced, cordoned, draining, ..pop };
+        let partner = self.join_pair(&mut pop);
         self.tables.put(&pop);
-        step.put(Resource { kind: Some(watched(pop.clone())) });
+        for pop in [pop.clone()].into_iter().chain(partner) {
+            step.put(Resource { kind: Some(watched(pop)) });
+        }
         Ok(outcome::Kind::Pop(pop))
     }
 
@@ -100,6 +103,13 @@ impl<S: Store> State<S> {
             self.tables.put(&pop);
             changed.retain(|earlier| earlier.pop_id != pop.pop_id);
             changed.push(pop);
+        }
+        // A POP that was fenced leaves its addresses, and one that has returned may find them unused.
+        for pop_id in Vec::from_iter(changed.iter().map(|pop| pop.pop_id.clone())) {
+            for pop in self.fail_over_pair(&pop_id) {
+                changed.retain(|earlier| earlier.pop_id != pop.pop_id);
+                changed.push(pop);
+            }
         }
         for pop in changed {
             step.put(Resource { kind: Some(watched(pop)) });

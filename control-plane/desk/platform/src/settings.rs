@@ -87,6 +87,8 @@ pub struct Settings {
     pub vip_priority_s: u32,
     pub last_agent_days: u32,
     #[serde(skip_serializing)]
+    pub reconnect_dropped_calls: bool,
+    #[serde(skip_serializing)]
     callback_hours: String,
     #[serde(skip_serializing)]
     pub callback_grace_minutes: u32,

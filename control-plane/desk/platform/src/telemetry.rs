@@ -34,6 +34,10 @@ fn describe_metrics() {
         "Attempts to call back, and call-backs that have expired {result}"
     );
     describe_counter!(
+        "desk_reconnections_total",
+        "Attempts to reconnect a dropped call, and those that were never made {result}"
+    );
+    describe_counter!(
         "desk_campaign_attempts_total",
         "Attempts of campaigns that have ended {campaign, result}"
     );
@@ -129,6 +133,10 @@ pub fn count_connector_request(connector: &str, is_ok: bool) {
 
 pub fn count_callback(result: &str) {
     counter!("desk_callback_attempts_total", "result" => result.to_owned()).increment(1);
+}
+
+pub fn count_reconnection(result: &str) {
+    counter!("desk_reconnections_total", "result" => result.to_owned()).increment(1);
 }
 
 pub fn count_attempt(campaign: &str, result: &str) {

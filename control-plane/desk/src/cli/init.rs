@@ -270,11 +270,12 @@ async fn create_administrator(
     };
     let id = user.store(desk, db, None).await?;
     audit::add(db, ACTOR, "user.create", &id).await?;
-    if let Some(country) = country {
-        let text = Settings::DEFAULT.replace("country = \"\"", &format!("country = {country:?}"));
-        let input = DocumentInput { text, ..DocumentInput::default() };
-        documents::store(desk, db, ACTOR, settings::DOCUMENT, Settings::NAME, input).await?;
-    }
+    // The preset leaves reconnection off, so that an upgrade causes no calls that nobody expects.
+    let text = Settings::DEFAULT
+        .replace("country = \"\"", &format!("country = {:?}", country.unwrap_or_default()))
+        .replace("reconnect_dropped_calls = false", "reconnect_dropped_calls = true");
+    let input = DocumentInput { text, ..DocumentInput::default() };
+    documents::store(desk, db, ACTOR, settings::DOCUMENT, Settings::NAME, input).await?;
     Ok(id)
 }
 

@@ -81,6 +81,7 @@ mod proxies;
 mod publishing;
 mod quotas;
 mod ratings;
+mod reconnections;
 mod redaction;
 mod refusals;
 mod replays;

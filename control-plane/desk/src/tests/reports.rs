@@ -84,6 +84,7 @@ async fn the_figures_are_those_of_the_definitions(site: Site) {
         "lost": 0, "closed": 1, "outbound_unanswered": 0, "missed_offers": 0, "declined_offers": 0,
         "in_time": 1, "counted": 4, "warm_transfers": 0,
         "first_contacts": 1, "first_contacts_resolved": 0, "first_contact_resolution": 0.0,
+        "reconnected": 0,
     });
     expected["calls"] = json!({
         "total": 6, "answered": 2, "abandoned": 1, "short_abandoned": 1, "callback": 0, "timeout": 1, "full": 0, "left": 0,

@@ -21,6 +21,8 @@ use desk_records::contacts::{Person, Profile};
 use desk_records::ids::CallId;
 use serde_json::{Map, Value, json};
 
+use crate::callbacks::reconnect::route_returning_caller;
+
 pub(crate) fn register(app: &mut App) {
     app.raw_routes(|| raw_routes! { "POST /mesh/lookup" => lookup, "POST /mesh/survey" => survey });
     app.webhook::<SurveyAnswered>("survey.answered");
@@ -67,6 +69,7 @@ async fn describe_caller(desk: &Arc<Desk>, form: &Form) -> Result<Response> {
     answer.extend(
         db.one::<String>(&sql, values).await?.map(|agent| ("last_agent".to_owned(), agent.into())),
     );
+    route_returning_caller(desk, &mut db, &person, &mut answer).await?;
     if !person.root.is_minor {
         connectors::prefetch(desk, profile);
     }

@@ -281,6 +281,9 @@ pub struct PopDoc {
     pub id: String,
     pub region: String,
     pub site: Option<String>,
+    pub partner: Option<String>,
+    /// Its partner has the pair's addresses.
+    pub standby: bool,
     pub alive: bool,
     /// Set until the POP registers again.
     pub fenced: bool,
@@ -316,6 +319,8 @@ impl From<proto::control::list_pops_response::Entry> for PopDoc {
             id: pop.pop_id,
             region: pop.region,
             site: Some(pop.site).filter(|site| !site.is_empty()),
+            partner: Some(pop.partner).filter(|partner| !partner.is_empty()),
+            standby: pop.standby,
             alive: entry.alive,
             fenced: pop.fenced,
             cordoned: pop.cordoned,

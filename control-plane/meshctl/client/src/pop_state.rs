@@ -15,6 +15,17 @@ pub struct PopState<'a> {
     pub calls: Option<u32>,
 }
 
+impl PopState<'_> {
+    /// Returns its name for a POP that may be the standby of a pair.
+    pub fn with_role(&self, is_standby: bool) -> String {
+        match self.to_string() {
+            name if !is_standby || self.is_fenced || self.is_unreachable => name,
+            name if name == "serving" => "standby".to_owned(),
+            name => format!("{name}, standby"),
+        }
+    }
+}
+
 impl fmt::Display for PopState<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let health = match () {
@@ -56,7 +67,10 @@ mod tests {
             (PopState { is_unreachable: true, ..cordoned() }, "unreachable, cordoned"),
             (PopState { is_unreachable: true, is_fenced: true, ..serving() }, "fenced"),
         ] {
-            assert_eq!(state.to_string(), name);
+            assert_eq!(state.with_role(false), name);
         }
+        let fenced = PopState { is_fenced: true, ..serving() };
+        let names = [serving(), cordoned(), fenced].map(|state| state.with_role(true));
+        assert_eq!(names, ["standby", "cordoned, standby", "fenced"]);
     }
 }

@@ -17,7 +17,7 @@ use crate::config::{DailyBackup, Host, Layout, Role, Settings};
 use crate::recovery::contents::list;
 use crate::recovery::{self, key};
 use crate::up::storage::DeskConfig;
-use crate::up::{self, backups, hairpin, systemd};
+use crate::up::{self, backups, hairpin, pair, systemd};
 
 #[derive(Args)]
 #[command(
@@ -56,7 +56,8 @@ pub fn run(args: &Down, printer: &Printer) -> Result<()> {
     }
     let mut stopped = Vec::new();
     let timers = backups::TRIGGERS.into_iter().chain([backups::SERVICE]).map(str::to_owned);
-    for unit in timers.chain(Role::stop_order().map(Role::unit)) {
+    // The floating address stays until the POP has left its calls to the partner.
+    for unit in timers.chain(Role::stop_order().map(Role::unit)).chain([pair::UNIT.into()]) {
         if systemd::disable(&unit)? {
             printer.hint(&format!("stopped {unit}"));
             stopped.push(unit);
@@ -193,6 +194,8 @@ fn wipe(layout: &Layout) -> Result<()> {
     let own = [
         DROP_IN.into(),
         backups::PATHS_DROP_IN.into(),
+        pair::DROP_IN.into(),
+        layout.root().join(pair::ENVIRONMENT_FILE),
         recovery::environment_file(layout),
         layout.environment_file(Role::Notifier),
         key::private_path(layout),

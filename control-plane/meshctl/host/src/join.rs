@@ -16,8 +16,9 @@ use meshctl_client::paths;
 use meshctl_client::table::{Printer, note};
 use serde_json::json;
 
-use crate::config::{Certificate, Detected, Host, Layout, Port, Role, Settings};
+use crate::config::{Certificate, Detected, Floating, Host, Layout, Port, Role, Settings};
 use crate::hosts::file::HostFile;
+use crate::hosts::partner::SHARED_PORTS;
 use crate::probe::{self, Target};
 use crate::up::report::{firewall, firewall_text};
 use crate::up::{self, Run, flags};
@@ -39,6 +40,9 @@ pub struct Join {
     /// Another port for a listener, such as sip=5080; repeatable
     #[arg(long = "port", value_name = "NAME=PORT", value_parser = flags::port)]
     ports: Vec<(Port, u16)>,
+    /// This host's private address for a floating address that NAT translates
+    #[arg(long, value_name = "IP", value_parser = public_address)]
+    floating_local: Option<IpAddr>,
     /// Your own certificate for browsers [default: from the same source as on the other host]
     #[arg(long, value_name = "FILE", requires = "key", conflicts_with = "behind_proxy")]
     cert: Option<PathBuf>,
@@ -135,6 +139,13 @@ fn merge(file: &HostFile, layout: &Layout) -> Result<Settings> {
     }
     settings.site = new.site.or(settings.site);
     settings.members = new.members.or(settings.members);
+    settings.partner |= new.partner;
+    if let Some(floating) = new.floating {
+        let local = settings.floating.and_then(|old| old.local);
+        settings.floating = Some(Floating { local, ..floating });
+        settings.ports.retain(|port, _| !SHARED_PORTS.contains(port));
+        settings.ports.extend(new.ports);
+    }
     if !has(Role::Control) {
         settings.node_id = new.node_id;
     }
@@ -150,7 +161,13 @@ fn merge(file: &HostFile, layout: &Layout) -> Result<Settings> {
 
 impl Join {
     fn apply(&self, mut settings: Settings) -> Result<Settings> {
+        ensure!(
+            settings.floating.is_none()
+                || self.ports.iter().all(|it| !SHARED_PORTS.contains(&it.0)),
+            "the hosts of a pair have the same ports for SIP and media: leave those out of --port"
+        );
         settings.ports.extend(self.ports.iter().copied());
+        settings.set_floating_local(self.floating_local)?;
         if let Some(address) = self.address {
             settings.address = address;
             settings.detected.remove(&Detected::Address);

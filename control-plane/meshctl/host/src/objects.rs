@@ -11,7 +11,7 @@ use meshctl_client::{apps, objects, trunks};
 use prost::Message as _;
 use proto::control::{AnyObject, App, Centre, MayCall, Transport, Trunk};
 
-use crate::config::Settings;
+use crate::config::{Role, Settings};
 
 /// Adds the POP to the browser trunk, and to the carriers' trunks that have all its POPs, as those of `connect` do.
 /// Returns the ids of the latter.
@@ -30,23 +30,26 @@ pub(crate) async fn extend_trunks(
     let mut carriers = trunks::list(mesh).await?;
     carriers.retain(is_carrier);
     for trunk in carriers.iter().chain([&browsers]).filter(|trunk| !trunk.pop_ids.contains(id)) {
-        add_pops(trunk, &[format!("pops+={id}")], mesh).await?;
+        change_pops(trunk, &[format!("pops+={id}")], mesh).await?;
         printer.hint(&format!("added {id} to the trunk {}", trunk.trunk_id));
     }
     Ok(carriers.into_iter().map(|trunk| trunk.trunk_id).collect())
 }
 
 /// Drops the warnings, which would be about POPs that have not joined yet.
-async fn add_pops(trunk: &Trunk, settings: &[String], mesh: &Mesh) -> Result<()> {
+async fn change_pops(trunk: &Trunk, settings: &[String], mesh: &Mesh) -> Result<()> {
     trunks::set::change(&trunk.trunk_id, None, settings, &Write::default(), mesh).await.map(drop)
 }
 
-/// Adds a host's further members to the carriers' trunks that have its first POP.
+/// Adds a host's further members to the carriers' trunks that have its first POP, or its partner to all of them.
 pub(crate) async fn extend_to_members(
     host: &Settings,
     mesh: &Mesh,
     printer: &Printer,
 ) -> Result<()> {
+    if let Some(partner) = host.partner_of(Role::Pop) {
+        return extend_to_pair([&host.id, &partner], mesh, printer).await;
+    }
     let members = Vec::from_iter(host.further_members().map(|role| host.pop_id(role)));
     let Some(last) = members.last() else { return Ok(()) };
     for trunk in trunks::list(mesh).await? {
@@ -62,7 +65,7 @@ pub(crate) async fn extend_to_members(
         } else if trunk.max_calls > 0 {
             "Its members divide its max_calls. Once the carrier sends calls to all of them"
         } else {
-            add_pops(&trunk, &settings, mesh).await?;
+            change_pops(&trunk, &settings, mesh).await?;
             printer.hint(&format!("added the members of {} to the trunk {name}", host.id));
             continue;
         };
@@ -70,6 +73,49 @@ pub(crate) async fn extend_to_members(
             "the trunk {name} lacks {names}. {condition}, run `meshctl trunks set {name} {}`",
             settings.join(" ")
         ));
+    }
+    Ok(())
+}
+
+/// The lists of POPs of a trunk, each with its key in `trunks set`.
+pub(crate) const fn pop_lists(trunk: &Trunk) -> [(&'static str, &Vec<String>); 2] {
+    [("pops", &trunk.pop_ids), ("accepts", &trunk.accepted_pop_ids)]
+}
+
+/// Adds the other POP of a pair to each trunk and account that has one of them.
+async fn extend_to_pair(pair: [&String; 2], mesh: &Mesh, printer: &Printer) -> Result<()> {
+    for trunk in trunks::list(mesh).await? {
+        let mut settings = Vec::new();
+        for (key, pops) in pop_lists(&trunk) {
+            let missing = pair.iter().filter(|id| !pops.contains(id));
+            let missing = missing.filter(|_| pair.iter().any(|id| pops.contains(id)));
+            settings.extend(missing.map(|id| format!("{key}+={id}")));
+        }
+        edit_trunk(&trunk, &settings, mesh, printer).await?;
+    }
+    Ok(())
+}
+
+/// Takes a POP out of each list of a trunk that has others too.
+pub(crate) async fn remove_from_trunks(id: &String, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    for trunk in trunks::list(mesh).await? {
+        let lists = pop_lists(&trunk).into_iter();
+        let lists = lists.filter(|(_, pops)| pops.contains(id) && pops.len() > 1);
+        let settings = Vec::from_iter(lists.map(|(key, _)| format!("{key}-={id}")));
+        edit_trunk(&trunk, &settings, mesh, printer).await?;
+    }
+    Ok(())
+}
+
+async fn edit_trunk(
+    trunk: &Trunk,
+    settings: &[String],
+    mesh: &Mesh,
+    printer: &Printer,
+) -> Result<()> {
+    if !settings.is_empty() {
+        change_pops(trunk, settings, mesh).await?;
+        printer.hint(&format!("changed the trunk {}: {}", trunk.trunk_id, settings.join(" ")));
     }
     Ok(())
 }

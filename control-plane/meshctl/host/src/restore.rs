@@ -383,6 +383,8 @@ impl Restore {
         let mut settings = old.settings.clone();
         settings.endpoints.clear();
         settings.signers.clear();
+        // A trial restore must not take the address from the running pair.
+        settings.floating = None;
         let is_here = mesh_identity::place::check_address(settings.address).is_ok();
         if !is_here || self.address.is_some_and(|address| address != settings.address) {
             settings.address = Ipv4Addr::LOCALHOST.into();
@@ -429,6 +431,12 @@ impl Restore {
         if self.only.is_none() {
             text += &backup.replayed.describe();
             text += &crate::recovery::list_left_out(left_out);
+            if let Some(floating) = &backup.manifest.host.settings.floating {
+                text += &format!(
+                    "\nThis host does not take the floating address {}. To use it again, run `meshctl hosts add` with --partner.",
+                    floating.address
+                );
+            }
             for pop in other_pops {
                 text += &format!(
                     "\nIn a minute, run `meshctl hosts remove {pop}`: until then, no erasure completes. To use {pop} again, run `meshctl down --wipe` there and add it as a new host. With its old data, it would revive the old mesh."

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result};
 use meshctl_client::mesh::Mesh;
 use meshctl_client::{survey, trunks};
-use proto::control::Transport;
+use proto::control::{Pop, Transport};
 
 #[derive(Default)]
 pub(super) struct Addresses {
@@ -20,7 +20,11 @@ pub(super) async fn list(pops: &[String], trunk: Option<&str>, mesh: &Mesh) -> R
     let listed = survey::members(mesh).await.context("the POPs cannot be listed")?.pops;
     let all = || listed.iter().flat_map(|entry| &entry.pop);
     let mut addresses = Addresses::default();
-    for pop in all().filter(|pop| pops.contains(&pop.pop_id)) {
+    let named = || all().filter(|pop| pops.contains(&pop.pop_id));
+    // A pair is listed once.
+    let is_second =
+        |pop: &Pop| named().any(|it| it.pop_id < pop.pop_id && it.shares_addresses_with(pop));
+    for pop in named().filter(|pop| !is_second(pop)) {
         let first = meshctl_client::sites::first_member(pop, all()).map_or(pop, |(first, _)| first);
         let url = first.web_url.parse::<url::Url>().ok().filter(|_| has_tls);
         let name = url.and_then(|url| Some(format!(" ({})", url.domain()?))).unwrap_or_default();

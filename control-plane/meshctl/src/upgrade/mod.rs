@@ -76,6 +76,9 @@ struct Node {
     site: String,
     /// Its number, if it is a further member on a host of `meshctl up`.
     member: Option<u8>,
+    /// The other POP of its pair, or empty.
+    partner: String,
+    is_standby: bool,
     version: String,
     is_up: bool,
     is_learner: bool,
@@ -183,7 +186,8 @@ impl Upgrade {
             all.iter().filter(|node| node.version != self.to || node.is_replaced).collect();
         due.retain(|node| !node.is_among(&self.skip));
         due.retain(|node| self.nodes.is_empty() || node.is_among(&self.nodes));
-        due.sort_by_key(|node| (node.role, &node.site));
+        // The calls of a pair then move only once.
+        due.sort_by_key(|node| (node.role, &node.site, !node.is_standby));
         due.into_iter().map(|node| self.plan_step(node)).collect()
     }
 
@@ -248,12 +252,14 @@ impl Upgrade {
         let is_other = |other: &Node| {
             let is_own_member =
                 node.member.is_none() && other.host == node.host && other.member.is_some();
-            other.role == Role::Pop && other.is_up && other.name != *name && !is_own_member
+            let takes_all = !is_own_member || other.name == node.partner;
+            other.role == Role::Pop && other.is_up && other.name != *name && takes_all
         };
         if host.is_some() && node.role == Role::Pop && !all.iter().any(is_other) {
             self.wait_until_idle(name, mesh).await?;
             return self.restart(step, host, node, revision, mesh).await;
         }
+        self.wait_for_standby(node, mesh).await?;
         if let Err(why) = pops::empty(name, self.wait_at_most, mesh).await {
             let drain_warning = || {
                 format!(
@@ -266,14 +272,45 @@ impl Upgrade {
             );
         }
         let stays = || format!("{name} stays drained until `meshctl pops uncordon {name}`");
-        self.restart(step, host, node, revision, mesh).await.with_context(stays)?;
+        // The active POP of a pair has begun a new epoch in its drain.
+        let drained = self.wait(mesh, &|_| true).await.with_context(stays)?;
+        self.restart(step, host, find(&drained, name)?, revision, mesh)
+            .await
+            .with_context(stays)?;
         let revision = pops::end_drain(name, node.is_cordoned, mesh).await.with_context(stays)?;
         // The next POP can move its calls here only after it has seen that the drain ended.
         let has_revision = |node: &Node| node.revision >= revision || node.is_among(&self.skip);
         self.wait(mesh, &|all| all.iter().all(has_revision))
             .await
-            .context("not all nodes have caught up with the control plane")
-            .map(drop)
+            .context("not all nodes have caught up with the control plane")?;
+        self.wait_for_standby(node, mesh).await
+    }
+
+    /// Waits until the active POP of this node's pair has a path to the standby. Before that, a drain would move
+    /// calls by re-INVITE, and a crash would end them.
+    async fn wait_for_standby(&self, node: &Node, mesh: &Mesh) -> Result<()> {
+        let Node { name, partner, .. } = node;
+        let began = Instant::now();
+        while !partner.is_empty() && !self.has_ready_standby(node, mesh).await.unwrap_or(false) {
+            ensure!(
+                began.elapsed() < Duration::from_millis(self.wait_at_most),
+                "{name} and its partner {partner} do not reach each other: see `meshctl doctor`"
+            );
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    async fn has_ready_standby(&self, node: &Node, mesh: &Mesh) -> Result<bool> {
+        let all = fetch_nodes(mesh).await?;
+        // A partner that is down was skipped, or has yet to join.
+        let partner = find(&all, &node.partner).ok().filter(|it| it.partner == node.name);
+        let Some(partner) = partner.filter(|it| it.is_up || !it.is_among(&self.skip)) else {
+            return Ok(true);
+        };
+        let [active, standby] = if partner.is_standby { [node, partner] } else { [partner, node] };
+        let peers = meshctl_client::paths::fetch_peers(mesh, &active.name).await?;
+        Ok(peers.iter().any(|it| it.peer == standby.name && it.primary.is_some()))
     }
 
     async fn wait_until_idle(&self, name: &str, mesh: &Mesh) -> Result<()> {
@@ -424,6 +461,8 @@ fn pop_node(entry: Entry) -> Node {
             .map(|it| [PREFIX, it].concat())
             .unwrap_or_default(),
         name: pop.pop_id,
+        partner: pop.partner,
+        is_standby: pop.standby,
         role: if pop.runs_apps { Role::App } else { Role::Pop },
         host: host_of(&pop.overlay_address),
         version: pop.version,
@@ -493,6 +532,13 @@ mod tests {
             Upgrade::augment_args(clap::Command::new("upgrade")).get_matches_from(["upgrade"]);
         let step = Upgrade::from_arg_matches(&given).unwrap().plan_step(&all[5]).unwrap();
         assert!(step.command.ends_with("try-restart pop-node@2"));
+    }
+
+    #[test]
+    fn the_standby_of_a_pair_comes_first() {
+        let mut all = mesh();
+        all.push(Node { name: "fra2".into(), is_standby: true, ..all[0].clone() });
+        assert_eq!(plan("fra1 fra2", &all), "fra2@2001:db8::1 fra1@2001:db8::1");
     }
 
     #[test]

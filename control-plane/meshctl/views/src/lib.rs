@@ -2,6 +2,7 @@
 
 pub mod calls;
 pub mod doctor;
+pub mod outcomes;
 pub mod phones;
 pub mod resources;
 pub mod routers;

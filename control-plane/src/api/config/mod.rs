@@ -80,7 +80,7 @@ impl Config for Api {
                 let is_retry = draft.remembers_request(&principal, &request_id, until_ms);
                 let state = (!is_retry).then_some(&draft);
                 let mut objects = changes.iter_mut().filter_map(|change| change.object.as_mut());
-                objects.try_for_each(|object| expand_sites(object, &draft))?;
+                objects.try_for_each(|object| expand_pops(object, &draft))?;
                 changes.iter_mut().try_for_each(|change| check_change(change, &rights, state))?;
                 Ok::<_, Failure>(changes)
             };
@@ -112,7 +112,7 @@ impl Api {
         for object in &mut objects {
             let Some(key) = Key::of(object) else { continue };
             let checked = rights.check_read(&key).and_then(|()| normalise(object));
-            let checked = checked.and_then(|()| expand_sites(object, &draft));
+            let checked = checked.and_then(|()| expand_pops(object, &draft));
             checked.map_err(|failure| failure.about(&key))?;
         }
         let may_reveal = |key: &Key| {
@@ -180,9 +180,9 @@ fn normalise(object: &mut ConfigObject) -> Result<(), Failure> {
     Ok(())
 }
 
-fn expand_sites(object: &mut ConfigObject, state: &State) -> Result<(), Failure> {
+fn expand_pops(object: &mut ConfigObject, state: &State) -> Result<(), Failure> {
     match &mut object.kind {
-        Some(Kind::Trunk(trunk)) => review::expand_sites(trunk, state),
+        Some(Kind::Trunk(trunk)) => review::expand_pops(trunk, None, state),
         _ => Ok(()),
     }
 }

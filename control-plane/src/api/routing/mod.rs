@@ -2,6 +2,7 @@
 
 mod explain;
 mod options;
+mod partners;
 pub(super) mod review;
 mod test_call;
 mod test_pops;
@@ -206,12 +207,13 @@ impl Api {
     ) -> Result<command::Kind, Failure> {
         let mut trunk = trunk.ok_or_else(|| Failure::missing("trunk"))?;
         control_core::config::normalise_host(&mut trunk.host);
-        if trunk.names_site() {
-            let inspect = move |replica: &Replica| {
-                review::expand_sites(&mut trunk, replica.state()).map(|()| trunk)
-            };
-            trunk = self.0.cluster.read(Freshness::Linearizable, inspect).await?.0?;
-        }
+        // Pairs change too rarely to give each write a further round to the other nodes.
+        let freshness = if trunk.names_site() { Freshness::Linearizable } else { Freshness::Local };
+        let edited = previous.clone();
+        let inspect = move |replica: &Replica| {
+            review::expand_pops(&mut trunk, edited.as_ref(), replica.state()).map(|()| trunk)
+        };
+        trunk = self.0.cluster.read(freshness, inspect).await?.0?;
         let mut auths = trunk.outbound_auth.iter().chain(&trunk.inbound_auth);
         let lacks_password = previous.is_none() && auths.any(|auth| auth.password.is_empty());
         let mut stored = Trunk::default();

@@ -20,11 +20,18 @@ pub(super) const ENTRIES_MAX: usize = 256;
 /// A number may begin with 0 after these country codes.
 const KEEP_THEIR_ZERO: [&str; 8] = ["39", "225", "229", "241", "242", "378", "800", "808"];
 
-/// Replaces each `site:NAME` among a trunk's POPs with the members of that site.
-pub(in crate::api) fn expand_sites<S: Store>(
+/// Completes a trunk's POPs with the members of sites, and with partners. `previous` is the trunk that is edited.
+pub(in crate::api) fn expand_pops<S: Store>(
     trunk: &mut Trunk,
+    previous: Option<&Trunk>,
     state: &State<S>,
 ) -> Result<(), Failure> {
+    expand_sites(trunk, state)?;
+    super::partners::add(trunk, previous, |id| state.pop(id))
+}
+
+/// Replaces each `site:NAME` among a trunk's POPs with the members of that site.
+fn expand_sites<S: Store>(trunk: &mut Trunk, state: &State<S>) -> Result<(), Failure> {
     if !trunk.names_site() {
         return Ok(());
     }

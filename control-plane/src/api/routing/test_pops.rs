@@ -61,15 +61,16 @@ fn check_trunk(trunk: &Trunk, is_inbound: bool) -> Result<(), Failure> {
 }
 
 const fn is_alive(pop: &Pop) -> bool {
-    !pop.expired && !pop.fenced
+    !pop.expired && !pop.fenced && !pop.standby
 }
 
-/// Returns the POP that was named, or else the trunk's live POPs, with those in service first.
+/// Returns the POP that was named, or its partner if that has the address. Or else returns the trunk's live POPs, with those in service first.
 fn origins(trunk: &Trunk, pops: &[Pop], named: &str) -> Result<Vec<String>, Failure> {
     let id = &trunk.trunk_id;
     let all = trunk.pop_ids.join(", ");
     if trunk.pop_ids.iter().any(|pop| pop == named) {
-        return Ok(vec![named.to_owned()]);
+        let standby = pops.iter().find(|pop| pop.pop_id == named && pop.standby);
+        return Ok(vec![standby.map_or(named, |pop| &pop.partner).to_owned()]);
     }
     if !named.is_empty() {
         let what = format!("{named:?} is no POP of trunk {id}: name one of {all}");
@@ -102,6 +103,13 @@ fn choose_standby(
     match usable.min_by_key(|pop| (!missing.contains(&pop.pop_id), is_unlisted(pop), pop.cordoned))
     {
         Some(pop) => Ok(pop.pop_id.clone()),
+        None if named.is_empty() && pops.iter().any(|pop| pop.standby && pop.partner == from) => {
+            Err(not_tested(format!(
+                "no POP but the pair of {from} is alive, and that keeps its calls without a re-INVITE: \
+                 test again after you have added a host"
+            ))
+            .with("cause", "NO_STANDBY"))
+        }
         None if named.is_empty() => Err(not_tested(format!(
             "no POP but {from} is alive: start another, see `meshctl pops`"
         ))

@@ -116,7 +116,7 @@ impl Zone {
         names.insert(tcp.clone(), Vec::new());
         let inside = settings.servers.iter().filter(|(name, _)| zone.zone_of(name));
         names.extend(inside.map(|(name, addresses)| (name.to_lowercase(), addresses.clone())));
-        let open = |pop: &&Pop| !pop.fenced && !pop.cordoned && !pop.draining;
+        let open = |pop: &&Pop| !pop.fenced && !pop.standby && !pop.cordoned && !pop.draining;
         let lives = |pop: &&Pop| open(pop) && !pop.expired;
         let any = pops.iter().any(|pop| lives(&pop));
         let any_well = pops.iter().any(|pop| lives(&pop) && pop.open_percent() > 0);

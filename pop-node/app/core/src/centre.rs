@@ -266,6 +266,11 @@ pub enum ToRouter {
     Put {
         ticket: Box<CallTicket>,
     },
+    /// Precedes the `Remove` of a ticket whose customer the mesh's own failure has dropped.
+    Lost {
+        ticket: String,
+        by: String,
+    },
     /// The ticket is over. An agent who had answered it begins wrap-up.
     Remove {
         ticket: String,

@@ -48,6 +48,10 @@ fn has_other_pop(resources: &Resources, trunk: &Trunk) -> bool {
         named.any(|name| name == id.as_str() || name == "*")
     };
     resources.view.pops().any(|(id, pop)| {
-        pop.is_in_service() && pop.open_percent() == 100 && is_named(id) && resources.reaches(id)
+        pop.is_in_service()
+            && !pop.standby
+            && pop.open_percent() == 100
+            && is_named(id)
+            && resources.reaches(id)
     })
 }

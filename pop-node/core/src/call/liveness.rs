@@ -45,6 +45,8 @@ pub(super) struct Probe {
     retries: u8,
     /// It was sent over a new connection already.
     moved: bool,
+    /// The network may have taken its response to the previous POP, so the lack of one proves nothing.
+    is_early: bool,
 }
 
 #[derive(Debug)]
@@ -57,6 +59,8 @@ pub(crate) struct Liveness {
     probe_at: Option<Instant>,
     expires_at: Option<Instant>,
     probed: Option<Instant>,
+    /// Until then, the network may take the peer's messages to our partner, which had the leg before.
+    pub(super) address_due: Option<Instant>,
     /// It is boxed because most calls ask nothing, and it holds a whole request.
     pub(super) probe_in_flight: Option<Box<Probe>>,
     pub(super) rescue: RescueAttempt,
@@ -111,6 +115,7 @@ impl Liveness {
             probe_at: None,
             expires_at: None,
             probed: None,
+            address_due: None,
             probe_in_flight: None,
             rescue: RescueAttempt::NotTried,
             media: MediaCheck::Passed,
@@ -201,7 +206,11 @@ impl Liveness {
     pub(super) fn probe_soon(&mut self, turn: &Turn<'_>) {
         let soon = turn.now + turn.spread(turn.resources.config.timing.probe_spread);
         let at = self.probed.map_or(soon, |probed| soon.max(probed + PROBE_GAP));
-        self.probe_at = Some(self.probe_at.map_or(at, |planned| planned.min(at)));
+        self.probe_by(at);
+    }
+
+    pub(super) fn probe_by(&mut self, at: Instant) {
+        self.probe_at = earlier(self.probe_at, Some(at));
     }
 
     /// A refresh or question cannot be sent now.
@@ -286,6 +295,10 @@ impl super::session::Session {
         if due == LivenessAction::PeerUnreachable {
             return self.end_rescue(turn);
         }
+        if self.awaits_address(turn.now) && due == LivenessAction::Refresh {
+            self.liveness.later(due, turn.now);
+            return State::Talking(self);
+        }
         let waits_for_phone = turn.half.leg.sip.phone.is_some() && self.moves_peer();
         let is_free = self.exchange.first_unacknowledged().is_none() && !waits_for_phone;
         let sent = match due {
@@ -314,7 +327,9 @@ impl super::session::Session {
             _ => request.headers.push(HeaderName::Accept, super::SDP),
         }
         turn.resources.counters.probes += 1;
-        self.liveness.probed = Some(turn.now);
+        if !self.awaits_address(turn.now) {
+            self.liveness.probed = Some(turn.now);
+        }
         self.send_probe(request, 0, false, turn)
     }
 
@@ -327,8 +342,9 @@ impl super::session::Session {
     ) -> bool {
         let flow = turn.dialog_flow(&self.dialog);
         let tx = turn.request(request.clone(), flow);
+        let is_early = self.awaits_address(turn.now);
         self.liveness.probe_in_flight =
-            tx.map(|tx| Box::new(Probe { tx, request, retries, moved }));
+            tx.map(|tx| Box::new(Probe { tx, request, retries, moved, is_early }));
         self.liveness.probe_in_flight.is_some()
     }
 
@@ -357,6 +373,7 @@ impl super::session::Session {
         turn: &mut Turn<'_>,
     ) -> ProbeVerdict {
         let refresh = request.method == Method::Update;
+        self.liveness.address_due = None;
         self.liveness.note_sign_of_life(turn);
         if !response.status.ends_dialog() {
             turn.half.leg.measured.alive_at = turn.now;
@@ -407,13 +424,17 @@ impl super::session::Session {
         let Some(probe_in_flight) = self.liveness.probe_in_flight.take() else {
             return State::Talking(self);
         };
-        let Probe { mut request, retries, moved, .. } = *probe_in_flight;
+        let Probe { mut request, retries, moved, is_early, .. } = *probe_in_flight;
         let is_probe = request.method == Method::Options;
         if reason == FailReason::Transport && !moved && turn.reconnect(&self.dialog) {
             self.dialog.renumber(&mut request);
             if self.send_probe(request, retries, true, turn) {
                 return State::Talking(self);
             }
+        }
+        if is_early {
+            self.liveness.later(LivenessAction::Probe, turn.now);
+            return State::Talking(self);
         }
         if is_probe && sends_media(turn.half, turn.now) {
             self.liveness.note_sign_of_life(turn);

@@ -36,6 +36,7 @@ pub(crate) fn end_lost_half(
     let RestoredHalf { name, record, far, codec, peer, program, .. } = restored;
     let is_alone = program.as_ref().is_some_and(|program| !program.is_bridged());
     if let Some(program) = program {
+        program.end_at_node(name.call_id, &record, resources, now);
         program.record_lost_parent(&from, cause, resources, now);
     }
     let mut cdr = record.close(resources.config.id.clone(), name.call_id, cause, Status::OK, now);

@@ -88,13 +88,15 @@ impl Session {
             Input::Far(kind) => self.handle_far(kind, turn),
             // The stream may still work, and then carries the reason.
             Input::Link(LinkInput::Lost)
-                if self.is_unconfirmed(turn.half, turn.hooks, turn.now) =>
+                if self.is_unconfirmed(turn.half, turn.hooks, turn.now)
+                    && !turn.may_be_at_partner() =>
             {
                 self.end(EndCause::LinkLost, Status::SERVICE_UNAVAILABLE, turn)
             }
             Input::Link(LinkInput::Lost) => {
                 turn.drop_link();
-                if self.moving.is_none() && !turn.hooks.holds(Name::of(turn.half).other()) {
+                let may_return = turn.hooks.holds(Name::of(turn.half).other());
+                if self.moving.is_none() && !may_return && !turn.may_be_at_partner() {
                     return self.end(EndCause::LinkLost, Status::SERVICE_UNAVAILABLE, turn);
                 }
                 self.orphaned.get_or_insert(turn.now + ORPHAN_TIMEOUT);

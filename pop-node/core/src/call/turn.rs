@@ -12,6 +12,8 @@ use crate::resources::{CallKey, Cdr, EndCause, Limits, Resources};
 pub(crate) trait TakeoverHooks {
     /// Returns whether this POP has a checkpoint of that half.
     fn holds(&self, name: Name) -> bool;
+    /// Returns whether the control plane may have fenced this POP without its knowing.
+    fn may_be_fenced(&self, now: Instant) -> bool;
     /// Returns whether a POP has acknowledged a checkpoint of this half of ours.
     fn is_acknowledged_by(&self, name: Name, pop: &PopId) -> bool;
     /// Returns whether this POP has or guards a half of that call.
@@ -57,6 +59,11 @@ pub(crate) struct Turn<'a> {
 }
 
 impl Turn<'_> {
+    /// Returns whether the partner may have this half by now. The peer would take a BYE from here for the partner's.
+    pub(super) fn may_be_at_partner(&self) -> bool {
+        self.resources.config.partner.is_some() && self.hooks.may_be_fenced(self.now)
+    }
+
     /// Returns the same turn as if it were later, to plan timers from then on.
     pub(super) fn at(&mut self, now: Instant) -> Turn<'_> {
         Turn { half: self.half, resources: self.resources, hooks: self.hooks, now }

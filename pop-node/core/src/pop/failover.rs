@@ -75,6 +75,23 @@ impl Pop {
             && !self.resources.has_commands()
     }
 
+    /// The sockets at the pair's addresses are open.
+    pub fn handle_address_open(&mut self, now: Instant) {
+        self.takeover().handle_address_open();
+        self.settle(now);
+    }
+
+    /// Returns whether this POP's partner or heir has its addresses.
+    pub fn is_standby(&self) -> bool {
+        self.resources.is_standby
+    }
+
+    pub(super) fn follow_pair(&mut self, now: Instant) {
+        if self.takeover().follow_pair(now) {
+            self.registrations.follow_all(&mut self.resources, now);
+        }
+    }
+
     /// Returns POPs whose addresses are in use here.
     pub fn inherited(&self) -> Vec<PopId> {
         self.guard.inherited()

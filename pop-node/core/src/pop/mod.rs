@@ -49,10 +49,10 @@ pub use crate::probe::{
 };
 use crate::probe::{Pings, Prober, Registrations, Tests};
 pub use crate::resources::{
-    Advertise, CallStream, CallTimeline, CallerCounters, CallerLookup, CallerSettings,
-    InheritedAddresses, Initiator, LegSide, LegTimeline, Limits, LinkState, MediaAddresses, NO_KEY,
-    Notice, PopCommand, PopConfig, PopCounters, Refusal, ResolveError, Secret, StreamEvent, Timing,
-    TlsPeer, TlsSummary,
+    AddressCommand, Advertise, CallStream, CallTimeline, CallerCounters, CallerLookup,
+    CallerSettings, InheritedAddresses, Initiator, LegSide, LegTimeline, Limits, LinkState,
+    MediaAddresses, NO_KEY, Notice, PopCommand, PopConfig, PopCounters, Refusal, ResolveError,
+    Secret, StreamEvent, Timing, TlsPeer, TlsSummary,
 };
 use crate::resources::{CallKey, Handle, Link, LocalMessage, Resources};
 use crate::takeover::TakeoverState;
@@ -422,6 +422,7 @@ impl Pop {
     /// Passes events on until none is left.
     fn settle(&mut self, now: Instant) {
         self.resources.history.set_time(now);
+        self.follow_pair(now);
         self.takeover().take_over(now);
         loop {
             if let Some(event) = self.resources.endpoint.poll_event() {

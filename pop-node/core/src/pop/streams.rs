@@ -75,6 +75,10 @@ impl Pop {
                 self.takeover().handle_rate_in_use(&stream.peer, &message, now);
                 self.resources.close_stream(stream);
             }
+            Some(Kind::Guard(GuardMessage { kind: Some(GuardKind::AddressesInUse(_)) })) => {
+                self.takeover().handle_addresses_in_use(&stream.peer, now);
+                self.resources.close_stream(stream);
+            }
             Some(Kind::Guard(GuardMessage { kind: Some(GuardKind::TestMove(checkpoint)) })) => {
                 self.prober().accept_test_move(stream, &checkpoint, now);
             }

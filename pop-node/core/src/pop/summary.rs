@@ -57,6 +57,8 @@ pub struct CallsPage {
 pub struct CallGuard {
     /// The first of these that is not lost itself would take it over.
     pub standbys: Vec<Standby>,
+    /// The heir or partner that would continue it at this POP's address.
+    pub kept_by: Option<PopId>,
     /// The POP that had it before.
     pub moved_from: Option<PopId>,
     pub moved: Option<LegMove>,
@@ -139,6 +141,11 @@ impl Pop {
         peers.map(|(id, _)| (id.clone(), self.resources.index.count_with_peer(id))).collect()
     }
 
+    /// Returns whether a majority of the control nodes has lately confirmed this POP's registration.
+    pub fn has_quorum(&self, now: Instant) -> bool {
+        now < self.resources.registrars.view_trusted_until
+    }
+
     pub fn guarding(&self) -> GuardFigures {
         let (held, held_bytes) = self.guard.count_held();
         let (free_calls, free_cost) = self.resources.takeover_room();
@@ -200,6 +207,7 @@ fn summary(pop: &Pop, call: &Call) -> CallSummary {
         guard: CallGuard {
             obstacle: pop.guard.obstacle(call, &pop.calls, &pop.resources, &standbys),
             standbys,
+            kept_by: pop.guard.heir_in_place(call, &pop.calls, &pop.resources).cloned(),
             no_reinvite: pop.calls.find_no_reinvite(call.half.key, &pop.resources.view),
             moved_from: arrived.half.record.moved_from.clone(),
             moved: pop.resources.history.move_of(arrived.half.key.0),

@@ -109,6 +109,18 @@ impl Resources {
         SocketAddr::new(self.advertised_media.address(flow.trunk, local.ip()), local.port())
     }
 
+    /// Returns our media socket that a trunk's peers know by this address.
+    pub(crate) fn local_media(
+        &self,
+        advertised: SocketAddr,
+        trunk: &TrunkId,
+    ) -> Option<SocketAddr> {
+        let trunk = TrunkTag::of(trunk);
+        let mut own = self.config.media_addresses.all();
+        let local = own.find(|ip| self.advertised_media.address(trunk, *ip) == advertised.ip())?;
+        Some(SocketAddr::new(local, advertised.port()))
+    }
+
     /// Notes the IP version at which a server of a trunk has its media.
     pub(crate) fn note_media_family(&mut self, trunk: &TrunkId, sip: IpAddr, media: IpAddr) {
         if sip.is_ipv4() != media.is_ipv4() {

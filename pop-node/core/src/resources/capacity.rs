@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use proto::id::{CallId, TrunkId};
+use proto::control::Pop;
+use proto::id::{CallId, PopId, TrunkId};
 
 use super::{Handle, Refusal, Resources};
 
@@ -48,14 +49,27 @@ impl Resources {
         if self.is_revoked {
             return Some(Refusal::Revoked);
         }
+        if self.is_standby {
+            return Some(Refusal::Standby);
+        }
         if self.fenced && !(self.is_returning && may_skip_registration) {
             return Some(Refusal::Fenced);
         }
-        self.closing.then_some(Refusal::ShuttingDown)
+        (self.closing && self.ready_partner().is_none()).then_some(Refusal::ShuttingDown)
     }
 
     pub(crate) fn cordoned(&self) -> Option<Refusal> {
-        self.view.is_cordoned(&self.config.id).then_some(Refusal::Cordoned)
+        let is_cordoned = self.view.is_cordoned(&self.config.id) && self.ready_partner().is_none();
+        is_cordoned.then_some(Refusal::Cordoned)
+    }
+
+    /// Returns the partner if it could take our addresses now. Until it has, carriers have nobody else to call.
+    pub(crate) fn ready_partner(&self) -> Option<(&PopId, &Pop)> {
+        let id = self.config.partner.as_ref().filter(|id| self.reaches(id))?;
+        let partner = self.view.pop(id)?;
+        let is_ready = partner.standby && partner.is_in_service() && !partner.is_unfit();
+        (is_ready && self.view.pop(&self.config.id)?.is_paired_with(partner))
+            .then_some((id, partner))
     }
 
     /// Returns why no call is taken from a trunk, if so. From other POPs they are when we are cordoned: they

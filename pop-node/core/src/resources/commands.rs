@@ -106,8 +106,20 @@ pub enum PopCommand {
     Inherit(InheritedAddresses),
     /// Stop listening at the addresses of another POP.
     Disinherit(InheritedAddresses),
+    FloatingAddress(AddressCommand),
     /// Write a line into the log.
     Notice(Notice),
+}
+
+/// What a POP with a partner does with the pair's addresses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AddressCommand {
+    /// Listen at them as soon as possible, and report that with `handle_address_open`.
+    Open,
+    /// Stop listening at them, and close all their connections.
+    Close,
+    /// Register again, which gives them and all calls to the partner.
+    Yield,
 }
 
 /// An event for the operator's log.
@@ -246,6 +258,7 @@ impl fmt::Debug for PopCommand {
             Self::Notice(notice) => write!(f, "Notice({notice:?})"),
             Self::Inherit(heritage) => write!(f, "Inherit({})", heritage.pop),
             Self::Disinherit(heritage) => write!(f, "Disinherit({})", heritage.pop),
+            Self::FloatingAddress(command) => write!(f, "FloatingAddress({command:?})"),
         }
     }
 }

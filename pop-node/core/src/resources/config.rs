@@ -39,6 +39,9 @@ pub struct PopConfig {
     pub heir: Option<PopId>,
     /// We take the addresses of these POPs when they are lost.
     pub inherit: Vec<InheritedAddresses>,
+    /// The POP that has the same `sip`, `phones` and media addresses. Only the active one of the two uses them.
+    /// It excludes `heir`, `inherit` and `media_shared`.
+    pub partner: Option<PopId>,
     pub limits: Limits,
     pub timing: Timing,
     /// Only tests should change the SIP timers (RFC 3261 §17).
@@ -47,6 +50,13 @@ pub struct PopConfig {
     pub seed: u64,
     /// SRTP keys are made from this. It is secret, unpredictable, and new at each start.
     pub secret: Secret,
+}
+
+impl PopConfig {
+    /// Returns the POP that continues our calls at our addresses.
+    pub(crate) fn heir_or_partner(&self) -> Option<&PopId> {
+        self.heir.as_ref().or(self.partner.as_ref())
+    }
 }
 
 /// Addresses advertised to peers, unless their trunks override them. An empty list stands for the addresses that we
@@ -193,6 +203,9 @@ pub struct Timing {
     pub probe_interval: Duration,
     /// A peer whose media fell silent is probed within this time. The default is 2 s.
     pub probe_spread: Duration,
+    /// The network gets so long to bring a peer's packets to the POP that has taken over its address. The
+    /// default is 10 s, which is more than BGP takes between neighbouring routers.
+    pub address_move: Duration,
 }
 
 impl Default for Timing {
@@ -205,6 +218,7 @@ impl Default for Timing {
             report_limit: Duration::from_secs(1),
             port_quarantine: Duration::from_secs(30),
             nonce_lifetime: Duration::from_secs(30),
+            address_move: Duration::from_secs(10),
             session_expires: Duration::from_secs(1_800),
             min_session_expires: Duration::from_secs(90),
             probe_interval: Duration::from_secs(180),

@@ -47,6 +47,8 @@ refusals! {
     DialForbidden = "dial_forbidden",
     /// 503: a newer process registered as this POP.
     Fenced = "fenced",
+    /// 503: another POP has this POP's addresses.
+    Standby = "standby",
     /// Another POP laid claim to a half that is not its own.
     FalseClaim = "false_claim",
     /// A checkpoint of another POP cannot be read: its half is not guarded here.

@@ -33,7 +33,7 @@ pub use caller_checks::{CallerCounters, CallerLookup, CallerSettings, NO_KEY};
 pub(crate) use capacity::{Demand, call_cost};
 pub(crate) use commands::Resolved;
 pub use commands::{
-    CallStream, Initiator, LinkState, Notice, PopCommand, ResolveError, StreamEvent,
+    AddressCommand, CallStream, Initiator, LinkState, Notice, PopCommand, ResolveError, StreamEvent,
 };
 pub use config::{
     Advertise, InheritedAddresses, Limits, MediaAddresses, PopConfig, Secret, Timing,
@@ -141,6 +141,8 @@ pub(crate) struct Resources {
     pub(crate) is_returning: bool,
     /// The control plane refuses our certificate.
     pub(crate) is_revoked: bool,
+    /// Our partner or heir has our addresses.
+    pub(crate) is_standby: bool,
 }
 
 fn ports(config: &PopConfig) -> Ports {
@@ -208,6 +210,7 @@ impl Resources {
             fenced: false,
             is_returning: false,
             is_revoked: false,
+            is_standby: config.partner.is_some(),
             dtls_fingerprint: <_>::default(),
             nonces: Nonces::new(ids.unguessable(), config.timing.nonce_lifetime),
             ids,

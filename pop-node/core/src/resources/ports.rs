@@ -89,6 +89,30 @@ impl Ports {
         Some(port)
     }
 
+    /// Takes the port that a call had at our partner, unless it is in use here.
+    pub(crate) fn take_exactly(&mut self, port: u16, lane: Lane) -> Option<u16> {
+        self.remove(port)?;
+        *self.used_by(lane)? += 1;
+        Some(port)
+    }
+
+    /// Keeps an unused port from new calls for a while.
+    pub(crate) fn reserve(&mut self, port: u16, now: Instant) {
+        let found = self.remove(port);
+        self.resting.extend(found.map(|port| (now + self.quarantine, port)));
+    }
+
+    pub(crate) fn is_unused(&self, port: u16) -> bool {
+        self.resting.iter().rev().any(|(_, resting)| *resting == port) || self.free.contains(&port)
+    }
+
+    fn remove(&mut self, port: u16) -> Option<u16> {
+        match self.resting.iter().rposition(|(_, resting)| *resting == port) {
+            Some(at) => self.resting.remove(at).map(|(_, port)| port),
+            None => self.free.remove(self.free.iter().position(|free| *free == port)?),
+        }
+    }
+
     /// Returns whether [`take`](Self::take) would give so many ports.
     pub(crate) fn can_take(&self, count: usize, now: Instant) -> bool {
         let soon = now + self.quarantine.saturating_sub(REST_MIN);

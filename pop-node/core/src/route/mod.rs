@@ -354,6 +354,7 @@ fn ranked_pops_of(view: &View, trunk: &TrunkId, local: &PopId, random: u64) -> V
         true => homes_of(view, trunk),
         false => trunk.pop_ids.iter().filter_map(|pop| PopId::new(pop).ok()).collect(),
     };
+    pops.retain(|pop| !view.is_standby(pop));
     pops.sort_by_cached_key(|pop| (pop != local, !view.share_site(pop, local)));
     // Many carriers take calls only from the address that has registered.
     let registrant = registrant(view, trunk, |_| false);

@@ -14,7 +14,8 @@ pub(crate) fn registrant(
     is_unable: impl Fn(&PopId) -> bool,
 ) -> Option<PopId> {
     Account::of(trunk)?;
-    let is_alive = |id: &PopId| view.pop(id).is_some_and(|pop| !pop.expired && !pop.fenced);
+    let is_alive =
+        |id: &PopId| view.pop(id).is_some_and(|pop| !(pop.expired || pop.fenced || pop.standby));
     let pops = trunk.pop_ids.iter().filter_map(|id| PopId::new(id).ok());
     pops.filter(is_alive).min_by_key(|id| {
         let is_sick = view.pop(id).is_some_and(|pop| pop.open_percent() < 100);

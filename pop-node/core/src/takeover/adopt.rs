@@ -77,6 +77,9 @@ fn priority(halves: &[DueHalf]) -> Priority {
 impl Takeover<'_> {
     /// Finds halves that lost their POP, and takes those that are ours to take.
     pub(crate) fn take_over(&mut self, now: Instant) {
+        if self.guard.pair.is_opening() {
+            return;
+        }
         if self.guard.lease.is_none_or(|until| until <= now) {
             // What is queued was found under a lease.
             return self.adopt_slice(now);
@@ -164,6 +167,7 @@ impl Takeover<'_> {
         lost.retain(|owner| !self.guard.queue.contains(owner.name));
         let mut calls = self.find_due(lost);
         calls.sort_by_key(|halves| priority(halves));
+        self.reserve_ports(calls.iter().flatten().map(|due| (&due.owner.pop, &due.restored)), now);
         self.notice_takeover(calls.iter().flatten().map(|due| &due.owner));
         let names = calls.iter().flatten().map(|due| due.owner.name);
         let handed_over: Vec<Name> = names.filter(|name| self.half(*name).is_some()).collect();
@@ -200,6 +204,9 @@ impl Takeover<'_> {
             || self.far_of(restored).is_some();
         if !is_whole || halves.iter().any(|due| due.over.is_some() || is_here(due.owner.name)) {
             return true;
+        }
+        if self.resources.is_standby {
+            return false;
         }
         let needs_port = |due: &&DueHalf| self.place(&due.owner.pop, &due.restored).is_none();
         self.resources.ports.can_take(halves.iter().filter(needs_port).count(), now)
@@ -395,7 +402,7 @@ impl Takeover<'_> {
         match Call::adopt(restored.clone(), taking, self.resources, self.guard, now) {
             Some(mut call) => {
                 let reason = match (is_requested, until) {
-                    (false, _) => MoveReason::PopLost,
+                    (false, _) => self.guard.pair.move_reason(&from, owner.epoch),
                     (true, Some(_)) => MoveReason::PeerUnreachable,
                     (true, None) => MoveReason::of_handover(self.resources.view.pop(&from)),
                 };

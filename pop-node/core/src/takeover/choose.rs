@@ -2,7 +2,7 @@
 //! or else no site.
 //!
 //! If the half's trunk does not list the POP of the other half, a POP that it lists comes first, since a
-//! carrier may refuse any other address. The POP's heir, if any, precedes them all: only it can continue
+//! carrier may refuse any other address. The POP's heir or partner, if any, precedes them all: only it can continue
 //! without a re-INVITE. A POP that the trunk rules out still guards if no other does, to end the call and
 //! write its record.
 
@@ -141,7 +141,8 @@ fn others<'a>(
     let is_near = |end: &Option<&Pop>, pop: &Pop| end.is_some_and(|end| end.region == pop.region);
     let is_one_site = matches!(ends, [Some(own), Some(peer)] if own.site_key() == peer.site_key());
     let call = hash(0, &call.0);
-    let others = view.pops().filter(|(id, pop)| *id != own && Some(*id) != peer && !pop.fenced);
+    let others = view.pops().filter(|(id, _)| *id != own && Some(*id) != peer);
+    let others = others.filter(|(_, pop)| !pop.fenced && !pop.standby);
     let other = |(id, pop): (&'a PopId, &'a Pop)| {
         let by = |trunk: &Option<_>| {
             trunk.map_or(Accepted::Unknown, |it| Accepted::of(it, id, Some(pop)))
@@ -165,8 +166,9 @@ fn others<'a>(
     others.map(other).collect()
 }
 
+/// A partner gets the address of a lost POP even while it is cordoned.
 fn stays(view: &View, id: &PopId) -> bool {
-    view.pop(id).is_some_and(|pop| !(pop.fenced || pop.expired || pop.cordoned))
+    view.pop(id).is_some_and(|pop| !(pop.fenced || pop.expired || pop.cordoned && !pop.standby))
 }
 
 #[cfg(test)]

@@ -55,7 +55,7 @@ pub(super) struct PastHandovers {
 impl Takeover<'_> {
     /// Hands over what it can, if this POP is being drained.
     pub(super) fn drain(&mut self, now: Instant) {
-        if !self.guard.is_draining(self.resources) {
+        if !self.guard.is_draining(self.resources) || self.guard.pair.is_yielding() {
             // What is under way may come to something yet, unless its half is over.
             self.guard.forget_gone_handovers();
             self.guard.past_handovers.refused.clear();

@@ -50,6 +50,8 @@ impl<'a> Takeover<'a> {
         self.send_declines(now);
         self.announce_rates(now);
         self.release_addresses();
+        self.remind_of_addresses(now);
+        self.yield_address(now);
         self.notice_takeovers_done(now);
         self.notice_drain();
         self.drain(now);
@@ -123,7 +125,8 @@ impl<'a> Takeover<'a> {
     /// Leaves all halves that somebody guards, without signaling, and guards none. `all` says whether the rest
     /// ends, except for the calls of `retain.rs`.
     pub(crate) fn leave_calls(&mut self, all: bool, now: Instant) {
-        let retained = if all { self.retain_calls(now) } else { BTreeSet::new() };
+        let retains = all && !self.resources.is_standby;
+        let retained = if retains { self.retain_calls(now) } else { BTreeSet::new() };
         self.resources.set_fenced(true);
         self.resources.is_returning = all;
         self.disinherit_all();
@@ -192,6 +195,9 @@ impl TakeoverState {
             self.review_half,
             self.outdated.deadline(),
             self.stop_at,
+            self.pair.deadline(),
+            self.remind_at,
+            self.lent_until,
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -200,6 +206,10 @@ impl TakeoverState {
 impl TakeoverHooks for TakeoverState {
     fn holds(&self, name: Name) -> bool {
         self.held.contains_key(&name)
+    }
+
+    fn may_be_fenced(&self, now: Instant) -> bool {
+        !self.has_lease(now)
     }
 
     fn is_acknowledged_by(&self, name: Name, pop: &PopId) -> bool {

@@ -64,7 +64,7 @@ pub(super) fn send_guard_message(stream: &CallStream, kind: GuardKind, resources
 /// re-INVITEd; `None` if it is too long all the same.
 fn fit(mut checkpoint: Checkpoint) -> Option<Vec<u8>> {
     if checkpoint.encoded_len() > bytes_max(&checkpoint) {
-        (checkpoint.local, checkpoint.theirs) = Default::default();
+        (checkpoint.local, checkpoint.theirs, checkpoint.sdes) = Default::default();
     }
     Some(checkpoint.encode_to_vec()).filter(|bytes| bytes.len() <= bytes_max(&checkpoint))
 }
@@ -149,7 +149,7 @@ impl Takeover<'_> {
         while feed.has_room()
             && let Some(name) = feed.pending.pop_first()
         {
-            match self.encode_checkpoint(name, changed, now) {
+            match self.encode_checkpoint(name, &stream.peer, changed, now) {
                 Some(Ok(checkpoint)) => {
                     feed.in_flight += 1;
                     self.resources.counters.checkpoints_sent += 1;
@@ -172,11 +172,16 @@ impl Takeover<'_> {
     fn encode_checkpoint(
         &self,
         name: Name,
+        standby: &PopId,
         changed: &Checkpoints,
         now: Instant,
     ) -> Option<Result<Vec<u8>, Refusal>> {
         let own = self.guard.own.get(&name)?;
+        let gets_keys = self.resources.config.heir_or_partner() == Some(standby);
+        let call = gets_keys.then(|| self.calls.get(&own.key())).flatten();
+        let sdes = call.and_then(|call| call.half.leg.media.sdes());
         let stamp = |checkpoint| Checkpoint {
+            sdes: sdes.cloned().map(Box::new),
             standbys: list(&own.standbys),
             version: own.version,
             now_ms: now.as_millis(),
@@ -253,8 +258,13 @@ impl Takeover<'_> {
     }
 
     pub(super) fn withdraw(&mut self, standby: &PopId, name: Name) {
+        self.send_to_standby(standby, GuardKind::Withdrawn(name.write()));
+    }
+
+    /// Sends nothing if the standby has no stream.
+    pub(super) fn send_to_standby(&mut self, standby: &PopId, kind: GuardKind) {
         if let Some(stream) = self.guard.feeds.get(standby).and_then(|feed| feed.stream.as_ref()) {
-            send_guard_message(stream, GuardKind::Withdrawn(name.write()), self.resources);
+            send_guard_message(stream, kind, self.resources);
         }
     }
 

@@ -90,6 +90,7 @@ impl Takeover<'_> {
                 self.acknowledge(stream, end.half, 0);
             }
             Some(GuardKind::Synced(_)) => self.guard.sweep(stream),
+            Some(GuardKind::Stopping(_)) => self.guard.pair.note_yield(&pop, epoch, self.resources),
             Some(GuardKind::Handover(handover)) => match Name::read(handover.half.as_ref()) {
                 Some(name) => {
                     let within = Duration::from_millis(handover.within_ms.into());
@@ -106,8 +107,8 @@ impl Takeover<'_> {
                 GuardKind::Open(_)
                 | GuardKind::Ack(_)
                 | GuardKind::Taken(_)
-                | GuardKind::Stopping(_)
                 | GuardKind::RateInUse(_)
+                | GuardKind::AddressesInUse(_)
                 | GuardKind::TestMove(_)
                 | GuardKind::TestResult(_),
             )

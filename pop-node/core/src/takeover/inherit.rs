@@ -3,17 +3,26 @@
 //!
 //! The addresses are ours from the verdict until the POP registers again. The peers are then re-INVITEd to
 //! our own addresses, and after the last has moved the inherited ones are released, which their announcer
-//! sees in `Pop::inherited`. If the POP restarts before any verdict, it keeps its addresses and nothing is
+//! sees in `Pop::inherited`. Calls of a trunk that follows no re-INVITE stay until they end, and the POP is told
+//! to stand by meanwhile. If the POP restarts before any verdict, it keeps its addresses and nothing is
 //! inherited.
 
 use std::collections::BTreeMap;
 
+use proto::call::AddressesInUse;
+use proto::call::guard_message::Kind as GuardKind;
 use proto::id::PopId;
-use proto::time::Instant;
+use proto::profile::failover::follows_reinvite;
+use proto::time::{Duration, Instant};
 
 use super::Takeover;
+use super::feed::send_guard_message;
 use crate::call::{Call, Input, Place, RestoredHalf, TakeoverHooks as _, TakeoverInput};
 use crate::resources::{CallKey, PopCommand};
+
+const REMINDER_INTERVAL: Duration = Duration::from_secs(1);
+/// A POP uses its addresses again after so long without a reminder.
+const REMINDER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The state of a POP's inherited addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +60,7 @@ impl Takeover<'_> {
                 }
                 (false, Some(InheritState::Ours)) => {
                     self.guard.inherited.insert(pop.clone(), InheritState::Returning);
+                    self.guard.remind_at = Some(now);
                     self.leave_addresses(&pop, now);
                 }
                 (false, Some(InheritState::Refused)) => _ = self.guard.inherited.remove(&pop),
@@ -74,10 +84,46 @@ impl Takeover<'_> {
 
     fn leave_addresses(&mut self, pop: &PopId, now: Instant) {
         for key in self.calls_at_addresses(pop) {
-            let Some(call) = self.calls.get(&key) else { continue };
+            let Some(call) = self.calls.get(&key).filter(|it| !self.must_stay(it, pop)) else {
+                continue;
+            };
             let at =
                 self.guard.pace(call.half.leg.trunk.clone(), &self.resources.config.limits, now);
             self.deliver(key, Input::Takeover(TakeoverInput::ReturnToOwnAddress(at)), now);
+        }
+    }
+
+    /// Returns whether a re-INVITE away from the addresses of this POP would end the call.
+    fn must_stay(&self, call: &Call, pop: &PopId) -> bool {
+        self.guard.inherited.get(pop) == Some(&InheritState::Returning)
+            && call.half.leg.media.is_away()
+            && !self.resources.view.trunk(&call.half.leg.trunk).is_none_or(follows_reinvite)
+    }
+
+    /// Tells each POP that has returned while calls must stay at its addresses.
+    pub(super) fn remind_of_addresses(&mut self, now: Instant) {
+        if self.guard.remind_at.take_if(|at| *at <= now).is_none() {
+            return;
+        }
+        for pop in Vec::from_iter(self.guard.inherited.keys().cloned()) {
+            let stays =
+                |call: &Call| self.must_stay(call, &pop) && self.is_at_addresses(call, &pop);
+            if !self.calls.values().any(stays) {
+                continue;
+            }
+            self.guard.remind_at = Some(now + REMINDER_INTERVAL);
+            if self.resources.reaches(&pop) {
+                let stream = self.resources.open_guard_stream(pop);
+                let kind = GuardKind::AddressesInUse(AddressesInUse {});
+                send_guard_message(&stream, kind, self.resources);
+                self.resources.close_stream(stream);
+            }
+        }
+    }
+
+    pub(crate) fn handle_addresses_in_use(&mut self, by: &PopId, now: Instant) {
+        if self.resources.config.heir.as_ref() == Some(by) {
+            self.guard.lent_until = Some(now + REMINDER_TIMEOUT);
         }
     }
 
@@ -123,6 +169,9 @@ impl Takeover<'_> {
     /// Returns where a half of a lost POP continues without a re-INVITE, or `None` if the peer is
     /// re-INVITEd.
     pub(super) fn place(&self, from: &PopId, restored: &RestoredHalf) -> Option<Place> {
+        if self.resources.config.partner.is_some() {
+            return self.floating_place(from, restored);
+        }
         let heritage =
             self.resources.config.inherit.iter().find(|heritage| heritage.pop == *from)?;
         let place = restored.place.as_ref().filter(|_| !self.resources.config.media_shared)?;

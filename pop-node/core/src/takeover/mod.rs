@@ -12,7 +12,7 @@
 //! registered. Then the first standby of a half that is not lost itself takes it; nobody asks and
 //! nobody answers, so two cannot take one, as long as each acts only while it is sure not to be lost
 //! itself (`Pop::handle_lease`). A POP may name an heir, which has its
-//! addresses then, too (`inherit.rs`). A standby without room passes the half on (`decline.rs`).
+//! addresses then, too (`inherit.rs`), or share its addresses with a partner (`pair.rs`). A standby without room passes the half on (`decline.rs`).
 //!
 //! The bounds are [`WINDOW`] checkpoints under way to a standby, [`CHECKPOINT_BYTES_MAX`] for each, and the room
 //! that `shares.rs` gives out.
@@ -34,6 +34,7 @@ mod movability;
 mod notice;
 mod outdated;
 mod own;
+mod pair;
 mod partition;
 mod provisional;
 mod queue;
@@ -104,7 +105,7 @@ pub(crate) struct HeldCheckpoint {
     _size: gauge::Term,
 }
 
-/// The checkpoint of a browser has keys.
+/// A checkpoint can have keys.
 impl std::fmt::Debug for HeldCheckpoint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("HeldCheckpoint").field("version", &self.version).finish_non_exhaustive()
@@ -215,7 +216,12 @@ pub(crate) struct TakeoverState {
     refusals_at: Option<Instant>,
     /// It was logged that halves are guarded outside the region, since the POPs last changed.
     noticed_abroad: bool,
+    pair: pair::Pair,
     inherited: InheritStates,
+    /// When the POPs whose addresses are still in use here are next told so.
+    remind_at: Option<Instant>,
+    /// Our heir has calls at our addresses until then, unless it says so again.
+    lent_until: Option<Instant>,
     /// Calls that were at the addresses that a POP wants back, when all calls were last searched.
     at_inherited: BTreeMap<PopId, Vec<CallKey>>,
     /// Halves whose peers have followed, or have not, wait here until the POP returns to its shell.
@@ -324,6 +330,12 @@ impl TakeoverState {
         self.stale = true;
     }
 
+    #[cfg(test)]
+    pub(crate) fn holds_text(&self, text: &str) -> bool {
+        let mut held = self.held.values().flat_map(|checkpoints| &checkpoints.0);
+        held.any(|(_, held)| String::from_utf8_lossy(&held.bytes).contains(text))
+    }
+
     /// Counts the halves of others kept here, and their bytes.
     pub(crate) fn count_held(&self) -> (usize, usize) {
         (self.held_bytes.terms(), self.held_bytes.sum())
@@ -348,7 +360,7 @@ fn hash_of(view: &View, own: &PopId) -> u64 {
     let mut hasher = DefaultHasher::new();
     for (id, pop) in view.pops() {
         (id.as_str(), &pop.region, &pop.site, pop.epoch).hash(&mut hasher);
-        (pop.expired, pop.fenced, pop.cordoned).hash(&mut hasher);
+        (pop.expired, pop.fenced, pop.cordoned, pop.standby).hash(&mut hasher);
         // A POP that falls sick has no time to send all its checkpoints anew.
         (id != own && pop.is_unfit()).hash(&mut hasher);
     }

@@ -102,6 +102,8 @@ pub enum DrainBlocker {
     Failed(PopId, u32),
     /// It would be no better off at this POP.
     Spared(PopId),
+    /// It moves to the partner with the address, once no call rings.
+    Partner(PopId),
     /// Other calls are under way.
     Queued,
 }
@@ -137,6 +139,9 @@ impl fmt::Display for DrainBlocker {
             Self::Spared(pop) => {
                 write!(f, "waiting for {pop}, which cannot keep up or is out of service")
             }
+            Self::Partner(pop) => {
+                write!(f, "moves to {pop} with the floating address as soon as no call rings")
+            }
             Self::Queued => write!(f, "waiting for other calls to move first"),
         }
     }
@@ -160,17 +165,29 @@ impl super::TakeoverState {
         })
     }
 
-    /// Returns the heir if it would go on at our address, which it cannot with a new key or port.
+    /// Returns the heir or partner if it would go on at our address with each leg here whose carrier has a say in
+    /// that. Phones and browsers are re-INVITEd.
     pub(crate) fn heir_in_place<'a>(
         &self,
         call: &Call,
         calls: &Calls,
         resources: &'a Resources,
     ) -> Option<&'a PopId> {
-        let heir = resources.config.heir.as_ref().filter(|_| !resources.config.media_shared)?;
+        let config = &resources.config;
+        let heir = config.heir_or_partner().filter(|_| !config.media_shared)?;
+        let own = resources.view.pop(&config.id)?;
+        let is_in_place = |Call { half, .. }: &Call| {
+            let advertised = half.leg.media.advertised_address().ip();
+            let is_reached = match config.partner {
+                Some(_) => resources.view.pop(heir).is_some_and(|it| own.shares_addresses_with(it)),
+                // `[[inherit]]` knows nothing of NAT.
+                None => config.media_addresses.all().any(|local| local == advertised),
+            };
+            half.leg.sip.phone.is_some() || is_reached && half.leg.media.can_resume_in_place()
+        };
         let other = self.halves.get(&Name::of(&call.half).other()).and_then(|key| calls.get(key));
         let mut halves = std::iter::once(call).chain(other);
-        (!halves.any(|call| call.half.leg.media.is_encrypted())).then_some(heir)
+        halves.all(is_in_place).then_some(heir)
     }
 
     /// Returns what keeps this call here, if this POP is drained.
@@ -189,6 +206,10 @@ impl super::TakeoverState {
             Phase::SettingUp => return Some(DrainBlocker::NotAnswered),
             Phase::Ending => return None,
             Phase::Answered => {}
+        }
+        if let Some(partner) = resources.config.partner.as_ref().filter(|_| self.pair.is_yielding())
+        {
+            return Some(DrainBlocker::Partner(partner.clone()));
         }
         if let Some(trunk) = calls.find_no_reinvite(call.half.key, &resources.view) {
             return Some(DrainBlocker::NoReinvite(trunk));

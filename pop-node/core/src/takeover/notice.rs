@@ -7,6 +7,7 @@ use proto::time::Instant;
 
 use super::{Owner, Takeover};
 use crate::call::{Call, MediaCheck, Name};
+use crate::history::MoveReason;
 use crate::resources::Notice;
 
 /// Drains and takeovers whose start has been logged, but not yet their end.
@@ -74,10 +75,12 @@ impl Takeover<'_> {
         self.guard.noticed.takeovers = takeovers;
     }
 
-    /// Notes that `halves` are about to be taken over.
+    /// Notes that `halves` are about to be taken over. A partner's planned move is no failure.
     pub(super) fn notice_takeover<'a>(&mut self, halves: impl Iterator<Item = &'a Owner>) {
         let mut by_pop: BTreeMap<PopId, Vec<Name>> = BTreeMap::new();
-        for owner in halves {
+        let pair = &self.guard.pair;
+        for owner in halves.filter(|it| pair.move_reason(&it.pop, it.epoch) == MoveReason::PopLost)
+        {
             by_pop.entry(owner.pop.clone()).or_default().push(owner.name);
         }
         for (from, names) in by_pop {

@@ -2,10 +2,10 @@
 
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::Hasher;
+use std::hash::{Hash as _, Hasher};
 
 use prost::Message as _;
-use proto::call::{Checkpoint, Standby};
+use proto::call::{Checkpoint, SdesState, Standby};
 use proto::id::{Epoch, PopId, TrunkId};
 use proto::time::Instant;
 
@@ -52,7 +52,7 @@ pub(super) struct StandbyState {
     pub(super) has: Option<(u64, Instant)>,
     /// It had one once: it takes the half over, as it was then at least.
     pub(super) kept: bool,
-    /// The carrier does not accept it: it is not asked to take the half while this POP lives.
+    /// The carrier does not accept it, or it has no address yet: it is not asked to take the half while this POP lives.
     pub(super) ruled_out: bool,
 }
 
@@ -69,9 +69,10 @@ impl EncodedCheckpoint {
         Self { bytes: checkpoint.encode_to_vec(), bytes_max: super::bytes_max(checkpoint) }
     }
 
-    fn hash(&self) -> u64 {
+    fn hash(&self, sdes: Option<&SdesState>) -> u64 {
         let mut hasher = DefaultHasher::new();
         hasher.write(&self.bytes);
+        sdes.hash(&mut hasher);
         hasher.finish()
     }
 }
@@ -88,7 +89,7 @@ impl Takeover<'_> {
         let joined = self.calls.get(&key).is_some_and(|call| call.half.unjoined().is_none());
         let trunks = trunks(self.calls, key);
         let encoded = EncodedCheckpoint::new(&checkpoint);
-        let hash = encoded.hash();
+        let hash = encoded.hash(call.and_then(|call| call.half.leg.media.sdes()));
         let basis = ChoiceInputs {
             pops: self.guard.pops,
             peer: PopId::new(&checkpoint.peer).ok(),
@@ -161,7 +162,7 @@ impl Takeover<'_> {
         let config = &self.resources.config;
         let at_home = config.strict_residency
             || config.residency && choose::is_safe_at_home(view, &config.id, peer.as_ref(), trunks);
-        let own = choose::Chooser { id: &config.id, heir: config.heir.as_ref(), at_home };
+        let own = choose::Chooser { id: &config.id, heir: config.heir_or_partner(), at_home };
         let mut chosen = choose::standbys(view, own, peer.as_ref(), trunks, name.call_id);
         if !joined {
             // Should the POP of the other half be lost, too, others go on with both as they were.
@@ -178,8 +179,9 @@ impl Takeover<'_> {
         let mut standbys: Vec<StandbyState> =
             chosen.into_iter().map(|(pop, epoch)| keep_state(pop, epoch, &mut had)).collect();
         for state in &mut standbys {
-            state.ruled_out =
-                Accepted::by_all(&self.resources.view, trunks, &state.pop) == Accepted::No;
+            let view = &self.resources.view;
+            state.ruled_out = view.is_standby(&state.pop)
+                || Accepted::by_all(view, trunks, &state.pop) == Accepted::No;
         }
         for lost in had.iter().filter(|had| !standbys.iter().any(|one| one.pop == had.pop)) {
             self.guard.forget_at(&lost.pop, name);

@@ -102,6 +102,7 @@ impl Takeover<'_> {
 
     fn is_worth_waiting(&self, now: Instant) -> bool {
         let may_move = self.calls.active() > 0 && self.another_stays(now);
+        let may_move = may_move || self.guard.pair.is_yielding();
         self.guard.registered && (may_move || self.has_quorum(now) && self.awaits_verdict())
     }
 
@@ -199,6 +200,14 @@ impl super::TakeoverState {
     /// Returns whether the standby announced that its process is about to end.
     pub(super) fn is_stopping(&self, pop: &PopId, epoch: Epoch) -> bool {
         self.stopping.get(pop) == Some(&epoch)
+    }
+
+    /// Returns when the calls of a process that stops must have moved.
+    pub(super) fn stop_deadline(&self) -> Option<Instant> {
+        match self.stop? {
+            Stop::Draining { until } => Some(until),
+            Stop::Ending { .. } | Stop::Stopped => None,
+        }
     }
 
     pub(crate) fn is_stopped(&self) -> bool {

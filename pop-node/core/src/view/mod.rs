@@ -266,6 +266,11 @@ impl View {
         self.pops.get(id)
     }
 
+    /// Returns whether the POP's partner has the addresses of the pair.
+    pub fn is_standby(&self, id: &PopId) -> bool {
+        self.pop(id).is_some_and(|pop| pop.standby)
+    }
+
     /// An operator wants this POP to take no new calls.
     pub fn is_cordoned(&self, id: &PopId) -> bool {
         self.member(id).is_some_and(|pop| pop.cordoned || pop.draining)

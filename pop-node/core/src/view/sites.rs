@@ -11,7 +11,7 @@ use super::View;
 
 /// A cordoned member keeps its share, because it still has its calls.
 const fn has_share(pop: &Pop) -> bool {
-    !(pop.fenced || pop.expired || pop.draining)
+    !(pop.fenced || pop.expired || pop.draining || pop.standby)
 }
 
 impl View {

@@ -4,6 +4,8 @@
 //! another route use that one. They are withdrawn when the last call has moved. A POP that is
 //! silent, or must not serve, has its routes withdrawn, and must be healthy for a while before they
 //! return.
+//!
+//! The address of an active/standby pair has no other route, so it follows the POP's role without a delay.
 
 use proto::time::{Duration, Instant};
 
@@ -41,6 +43,8 @@ standings! {
     Fenced = "fenced",
     /// It was revoked or removed from the mesh.
     Revoked = "revoked",
+    /// Its partner or heir has its addresses.
+    Standby = "standby",
     /// The POP has no view yet, so it does not know whose calls to take.
     NoView = "no_view",
 }
@@ -51,6 +55,19 @@ pub enum Announcement {
     /// The routes stay, as a last resort (65535:0, RFC 8326).
     Leaving,
     Withdrawn,
+}
+
+/// The result of polling one POP of a pair.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PairPoll {
+    /// Without a quorum, the POP cannot know whether its partner has taken over.
+    Answer {
+        state: ServiceState,
+        has_quorum: bool,
+    },
+    /// No process listens at its admin address.
+    Refused,
+    Silent,
 }
 
 #[derive(Debug, Default)]
@@ -75,17 +92,14 @@ impl Announcer {
         status: Option<(ServiceState, u64)>,
         now: Instant,
     ) -> Option<Announcement> {
-        let since = |since: &mut Option<Instant>, holds: bool| {
-            *since = if holds { since.or(Some(now)) } else { None };
-            since.map(|since| now - since)
-        };
-        let silent = since(&mut self.silent, status.is_none());
+        let silent = since(&mut self.silent, status.is_none(), now);
         let serves = matches!(
             status,
             Some((ServiceState::Serving | ServiceState::Cordoned | ServiceState::Draining, _))
         );
-        let well = since(&mut self.well, serves);
-        let empty = since(&mut self.empty, matches!(status, Some((ServiceState::Draining, 0))));
+        let well = since(&mut self.well, serves, now);
+        let empty =
+            since(&mut self.empty, matches!(status, Some((ServiceState::Draining, 0))), now);
         let draining = matches!(status, Some((ServiceState::Draining, _)));
         self.emptied = (self.emptied && (draining || status.is_none()))
             || empty.is_some_and(|empty| empty >= EMPTY_AFTER);
@@ -94,9 +108,13 @@ impl Announcer {
                 Announcement::Withdrawn
             }
             None => return self.now_is,
-            Some((ServiceState::Fenced | ServiceState::Revoked | ServiceState::NoView, _)) => {
-                Announcement::Withdrawn
-            }
+            Some((
+                ServiceState::Fenced
+                | ServiceState::Revoked
+                | ServiceState::Standby
+                | ServiceState::NoView,
+                _,
+            )) => Announcement::Withdrawn,
             Some(_) if self.distrusted && well.is_none_or(|well| well < HOLD_DOWN) => {
                 return self.now_is;
             }
@@ -111,6 +129,37 @@ impl Announcer {
         self.now_is = Some(wanted);
         self.now_is
     }
+
+    /// Does what [`Self::update`] does, for the floating address of a pair.
+    pub fn update_pair(&mut self, poll: PairPoll, now: Instant) -> Option<Announcement> {
+        use ServiceState::{Cordoned, Draining, Serving};
+        let is_active =
+            matches!(poll, PairPoll::Answer { state: Serving | Cordoned | Draining, .. });
+        let silent = since(&mut self.silent, poll == PairPoll::Silent, now);
+        let active = since(&mut self.well, is_active, now);
+        let wanted = match poll {
+            PairPoll::Silent if silent < Some(SILENCE_TIMEOUT) => return self.now_is,
+            PairPoll::Silent | PairPoll::Refused => Announcement::Withdrawn,
+            PairPoll::Answer { .. } if !is_active => Announcement::Withdrawn,
+            // A POP that wakes from a pause still takes itself for the active one. If nobody corrects it, the
+            // control plane is down, and its calls need the address.
+            PairPoll::Answer { has_quorum: false, .. }
+                if self.now_is.is_none() || self.distrusted && active < Some(HOLD_DOWN) =>
+            {
+                return self.now_is;
+            }
+            PairPoll::Answer { .. } => Announcement::Announced,
+        };
+        self.distrusted = poll == PairPoll::Silent;
+        self.now_is = Some(wanted);
+        self.now_is
+    }
+}
+
+/// Returns for how long a condition has held.
+fn since(start: &mut Option<Instant>, holds: bool, now: Instant) -> Option<Duration> {
+    *start = if holds { start.or(Some(now)) } else { None };
+    start.map(|start| now - start)
 }
 
 #[cfg(test)]
@@ -121,12 +170,19 @@ mod tests {
 
     /// Looks once a second, and returns how routes are after each, if that is known.
     fn story(reports: &[(u32, Option<(ServiceState, u64)>)]) -> Vec<(u32, Announcement)> {
+        replay(reports, Announcer::update)
+    }
+
+    fn replay<T: Copy>(
+        reports: &[(u32, T)],
+        update: fn(&mut Announcer, T, Instant) -> Option<Announcement>,
+    ) -> Vec<(u32, Announcement)> {
         let mut announcer = Announcer::default();
         let mut now = Instant::from_millis(1_000_000);
         let mut runs: Vec<(u32, Announcement)> = Vec::new();
         for (seconds, status) in reports {
             for _ in 0..*seconds {
-                let is = announcer.update(*status, now);
+                let is = update(&mut announcer, *status, now);
                 now += Duration::from_secs(1);
                 let Some(is) = is else { continue };
                 match runs.last_mut() {
@@ -174,6 +230,28 @@ mod tests {
             story(&[(2, OK), (60, cordoned), (1, OK)]),
             [(2, Announced), (60, Leaving), (1, Announced)]
         );
+    }
+
+    #[test]
+    fn the_address_of_a_pair_follows_the_role_at_once_but_not_a_pop_that_was_paused() {
+        use Announcement::{Announced, Withdrawn};
+        use PairPoll::{Answer, Refused, Silent};
+        let story = |polls: &[(u32, PairPoll)]| replay(polls, Announcer::update_pair);
+        let sure = |state| Answer { state, has_quorum: true };
+        let active = sure(ServiceState::Serving);
+        let standby = sure(ServiceState::Standby);
+        let unsure = Answer { state: ServiceState::Serving, has_quorum: false };
+        let drain = [(1, standby), (1, active), (9, sure(ServiceState::Draining)), (1, standby)];
+        assert_eq!(story(&drain), [(1, Withdrawn), (10, Announced), (1, Withdrawn)]);
+        let crash = [(1, active), (1, Refused), (1, unsure)];
+        assert_eq!(story(&crash), [(1, Announced), (1, Withdrawn), (1, Announced)]);
+        assert_eq!(story(&[(1, active), (60, unsure)]), [(61, Announced)]);
+        // An announcer that starts beside a POP without a quorum leaves the address where it is.
+        assert_eq!(story(&[(60, unsure)]), []);
+        let paused = |then: &[_]| story(&[&[(1, active), (4, Silent)], then].concat());
+        assert_eq!(paused(&[(2, unsure), (1, standby)]), [(4, Announced), (4, Withdrawn)]);
+        assert_eq!(paused(&[(1, active)]), [(4, Announced), (1, Withdrawn), (1, Announced)]);
+        assert_eq!(paused(&[(6, unsure)]), [(4, Announced), (6, Withdrawn), (1, Announced)]);
     }
 
     #[test]

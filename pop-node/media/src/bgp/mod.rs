@@ -35,7 +35,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub use announce::{Announcement, Announcer, ServiceState};
+pub use announce::{Announcement, Announcer, PairPoll, ServiceState};
 pub use feed_check::DistrustReason;
 pub use frame::{Frame, FrameError, Kind, MESSAGE_BYTES_MAX, PeerHeader, PeerKey, Reassembly, Rib};
 pub use hint::{Drain, Hint, Reason};

@@ -126,9 +126,10 @@ async fn on_calls(
 ) -> Result<PopAnswer, String> {
     let query = read_calls_query(about)?;
     let is_known_form = query.only.map(|id| id.to_string()).unwrap_or_default() == about.call_id;
-    let (page, guard, now) = inspect(signaling, move |pop, now| {
+    let (page, guard, partner, now) = inspect(signaling, move |pop, now| {
         let page = if is_known_form { pop.list_calls(query) } else { CallsPage::default() };
-        (page, pop.guarding(), now)
+        let partner = pop.view().pop(pop.id()).map(|own| own.partner.clone());
+        (page, pop.guarding(), partner.filter(|id| !id.is_empty()), now)
     })
     .await?;
     let room =
@@ -146,9 +147,11 @@ async fn on_calls(
         Some(id) => sound(id, signaling, clock).await?,
         None => Value::Null,
     };
-    let document =
-        json!({ "calls": calls, "sound": sound, "next_page_token": next, "takeover_room": room })
-            .to_string();
+    let document = json!({
+        "calls": calls, "sound": sound, "next_page_token": next, "takeover_room": room,
+        "partner": partner,
+    })
+    .to_string();
     Ok(PopAnswer { document, ..PopAnswer::default() })
 }
 

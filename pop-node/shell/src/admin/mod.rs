@@ -2,9 +2,10 @@
 //! `/standing` for load balancers and route announcers, `/status`, `/paths` and `/bgp` (JSON) for people and
 //! tools, and `/calls/ID` for the quality of one call.
 //!
-//! The page is read-only. Figures are read from the cores at each request, so an idle POP does nothing. It
+//! The page is read-only, except that an [`announcer`] leaves its report. Figures are read from the cores at each request, so an idle POP does nothing. It
 //! deliberately has no TLS and no authentication. Listen on loopback or a management network.
 
+pub(crate) mod announcer;
 pub mod ask;
 mod bans;
 mod bgp;
@@ -30,7 +31,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::{StatusCode, Uri};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
 use axum::routing::get;
 use mesh_host::http::{self, Limits, PROMETHEUS, json, plain};
@@ -81,18 +82,25 @@ struct Readiness {
     has_view: bool,
     is_cordoned: bool,
     is_draining: bool,
+    is_standby: bool,
+    has_quorum: bool,
+    partner_epoch: Option<u64>,
     active_calls: usize,
     /// Lost POPs whose addresses are in use here.
     inherited: Vec<PopId>,
 }
 
 impl Readiness {
-    fn of(pop: &Pop) -> Self {
+    fn of(pop: &Pop, now: Instant) -> Self {
         let own = pop.view().pop(pop.id());
+        let partner = own.and_then(|own| pop.view().pop(&PopId::new(&own.partner).ok()?));
         Self {
+            has_quorum: pop.has_quorum(now),
+            partner_epoch: partner.map(|partner| partner.epoch),
             has_view: !pop.view().cluster_id().is_empty(),
             is_cordoned: own.is_some_and(|own| own.cordoned),
             is_draining: pop.is_stopping() || own.is_some_and(|own| own.draining),
+            is_standby: pop.is_standby(),
             active_calls: pop.active_calls(),
             inherited: pop.inherited(),
         }
@@ -175,11 +183,18 @@ async fn get_health(State(page): State<Arc<Page>>) -> Response {
     }
 }
 
-async fn get_standing(State(page): State<Arc<Page>>) -> Response {
+async fn get_standing(State(page): State<Arc<Page>>, headers: HeaderMap) -> Response {
+    announcer::note(&headers);
     let Some(readiness) = page.read_readiness().await else { return no_answer() };
     let standing = page.standing(&readiness).name();
     let inherited: Vec<&str> = readiness.inherited.iter().map(PopId::as_str).collect();
-    json(&json!({ "standing": standing, "calls": readiness.active_calls, "inherited": inherited }))
+    json(&json!({
+        "standing": standing,
+        "calls": readiness.active_calls,
+        "inherited": inherited,
+        "quorum": readiness.has_quorum,
+        "partner_epoch": readiness.partner_epoch,
+    }))
 }
 
 async fn get_status(State(page): State<Arc<Page>>) -> Response {
@@ -243,7 +258,7 @@ impl Page {
     }
 
     async fn read_readiness(&self) -> Option<Readiness> {
-        let query = ask::inspect(&self.signaling, |pop, _| Readiness::of(pop));
+        let query = ask::inspect(&self.signaling, |pop, now| Readiness::of(pop, now));
         Some(self.query_loops(query).await?.0)
     }
 
@@ -273,6 +288,7 @@ impl Page {
             _ if self.control.is_fenced() => ServiceState::Fenced,
             _ if self.control.is_revoked() => ServiceState::Revoked,
             Readiness { has_view: false, .. } => ServiceState::NoView,
+            Readiness { is_standby: true, .. } => ServiceState::Standby,
             Readiness { is_draining: true, .. } => ServiceState::Draining,
             Readiness { is_cordoned: true, .. } => ServiceState::Cordoned,
             _ => ServiceState::Serving,
@@ -410,6 +426,7 @@ fn call(call: &CallSummary, now: Instant) -> Value {
         "arriving": call.guard.arriving,
         "orphan": call.guard.orphan,
         "no_reinvite": call.guard.no_reinvite.as_ref().map(TrunkId::as_str),
+        "kept_by": call.guard.kept_by.as_ref().map(PopId::as_str),
         "obstacle": call.guard.obstacle.as_ref().map(ToString::to_string),
         "guardians": call.guard.standbys.iter().map(|one| standby(one, now)).collect::<Vec<_>>(),
     })

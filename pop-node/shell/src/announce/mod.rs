@@ -4,7 +4,13 @@
 //! It is a process of its own, for it must outlive the POP: what it watches is the POP's `/standing`. It
 //! speaks to ExaBGP, whose process it is, by standard output, or to FRR by `vtysh`, which is then asked
 //! whether it really announces them (`verify`). It deliberately speaks no BGP itself.
+//!
+//! The floating address of an active/standby pair follows other rules (`pair`), and can also be moved by the
+//! operator's program (`command`).
 
+pub mod command;
+pub mod pair;
+mod standing;
 mod verify;
 
 use std::io::{Read, Write};
@@ -12,20 +18,15 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use bytes::Bytes;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper::header::HOST;
-use hyper::{Request, StatusCode};
-use hyper_util::rt::TokioIo;
-use pop_media::bgp::{Announcement, Announcer, Prefix, ServiceState};
+use mesh_host::diagnosis::facts::AnnouncerFacts;
+use pop_media::bgp::{Announcement, Announcer, Prefix};
 use proto::id::PopId;
 use proto::time::Instant;
-use serde::Deserialize;
-use tokio::net::TcpStream;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
+use self::standing::Poller;
 use crate::clock::Clock;
 
 /// The POP is polled this often, and has this long to answer.
@@ -33,7 +34,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// It is polled this often if it may have the addresses of a lost one: peers hear nothing until
 /// they are announced.
 const HEIR_POLL_INTERVAL: Duration = Duration::from_millis(250);
-const ANSWER_BYTES_MAX: usize = 4 << 10;
 /// How often the announcements are applied again, in case FRR restarted and lost them.
 const REAPPLY_INTERVAL: Duration = Duration::from_secs(30);
 /// How many times a withdrawal is attempted at shutdown.
@@ -68,14 +68,6 @@ pub struct Options {
     pub router: Router,
 }
 
-#[derive(Deserialize)]
-struct Page {
-    standing: String,
-    calls: u64,
-    #[serde(default)]
-    inherited: Vec<String>,
-}
-
 /// Runs until a signal; then the routes are withdrawn. Ends, too, when ExaBGP does.
 pub async fn run(options: Options) -> Result<()> {
     ensure!(!options.prefixes.is_empty(), "no --prefix to announce");
@@ -87,7 +79,11 @@ pub async fn run(options: Options) -> Result<()> {
     let mut ended = match &options.router {
         Router::ExaBgp(_) => Some(input_ended()),
         Router::Frr { vtysh, .. } => {
-            tokio::spawn(verify::run(vtysh.clone(), to_verify));
+            tokio::spawn(verify::run(
+                vtysh.clone(),
+                to_verify,
+                watch::Sender::new(AnnouncerFacts::default()),
+            ));
             None
         }
     };
@@ -96,6 +92,7 @@ pub async fn run(options: Options) -> Result<()> {
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut groups = options.groups(clock.now());
     let mut inherited = Vec::new();
+    let mut poller = Poller::new(options.admin);
     loop {
         tokio::select! {
             _ = tick.tick() => {}
@@ -106,17 +103,10 @@ pub async fn run(options: Options) -> Result<()> {
                 return Ok(());
             }
         }
-        let reported = match timeout(POLL_INTERVAL, standing(options.admin)).await {
-            Ok(Ok((standing, page))) => {
-                inherited = page.inherited;
-                Some((standing, page.calls))
-            }
-            Ok(Err(error)) => {
-                tracing::debug!(%error, "the POP does not answer");
-                None
-            }
-            Err(_) => None,
-        };
+        let reported = poller.poll(None).await.ok().map(|(standing, page)| {
+            inherited = page.inherited;
+            (standing, page.calls)
+        });
         let Some(wanted) = announcer.update(reported, clock.now()) else { continue };
         for group in &mut groups {
             group.announce(group.wanted(wanted, &inherited), &options.router, clock).await?;
@@ -221,24 +211,6 @@ async fn when(ended: &mut Option<oneshot::Receiver<()>>) {
         Some(ended) => _ = ended.await,
         None => std::future::pending().await,
     }
-}
-
-async fn standing(admin: SocketAddr) -> Result<(ServiceState, Page)> {
-    let socket = TcpStream::connect(admin).await?;
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(socket)).await?;
-    let connection = tokio::spawn(connection);
-    let request =
-        Request::get("/standing").header(HOST, admin.to_string()).body(Empty::<Bytes>::new())?;
-    let answer = sender.send_request(request).await?;
-    ensure!(answer.status() == StatusCode::OK, "http://{admin}/standing: {}", answer.status());
-    let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
-    connection.abort();
-    let body = body.map_err(|error| anyhow::anyhow!("http://{admin}/standing: {error}"))?;
-    let page: Page = serde_json::from_slice(&body.to_bytes())?;
-    let known = ServiceState::ALL.iter().find(|standing| standing.name() == page.standing);
-    let known = known.with_context(|| format!("unknown standing {:?}", page.standing))?;
-    Ok((*known, page))
 }
 
 /// Returns false if the router did not apply it, so that it is retried. An error is permanent.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use mesh_host::diagnosis::facts::AnnouncerFacts;
 use pop_media::bgp::{Announcement, Prefix};
 use serde_json::Value;
 use tokio::sync::watch;
@@ -28,19 +29,31 @@ pub(super) type Announcements = BTreeMap<Prefix, Announcement>;
 type Finding = Result<String, String>;
 
 /// Runs until the sender of `applied` is gone.
-pub(super) async fn run(vtysh: Vec<String>, mut applied: watch::Receiver<Announcements>) {
+pub(super) async fn run(
+    vtysh: Vec<String>,
+    mut applied: watch::Receiver<Announcements>,
+    report: watch::Sender<AnnouncerFacts>,
+) {
     let mut logged: BTreeMap<Prefix, (Finding, Instant)> = BTreeMap::new();
     loop {
         let prefixes = applied.borrow_and_update().clone();
         tokio::time::sleep(SETTLE_TIME).await;
         let mut is_well = true;
+        let mut facts = AnnouncerFacts::default();
         for (prefix, wanted) in prefixes {
-            let finding = match ask(&vtysh, prefix).await {
-                Ok(route) => check_route(prefix, wanted, &route),
+            let route = ask(&vtysh, prefix).await;
+            let finding = match &route {
+                Ok(route) => check_route(prefix, wanted, route),
                 Err(error) => Err(format!("cannot be verified in FRR: {error:#}")),
             };
             is_well &= finding.is_ok();
             let is_outdated = applied.borrow().get(&prefix) != Some(&wanted);
+            if !is_outdated {
+                let is_announced = finding.is_ok() != (wanted == Announcement::Withdrawn);
+                facts.has_address |= route.is_ok() && is_announced;
+                let error = finding.as_ref().err().map(|sentence| format!("{prefix} {sentence}"));
+                facts.error = facts.error.or(error);
+            }
             let is_logged = logged.get(&prefix).is_some_and(|(last, at)| {
                 *last == finding && (finding.is_ok() || at.elapsed() < LOG_INTERVAL)
             });
@@ -53,6 +66,7 @@ pub(super) async fn run(vtysh: Vec<String>, mut applied: watch::Receiver<Announc
             }
             logged.insert(prefix, (finding, Instant::now()));
         }
+        report.send_replace(facts);
         let pause = if is_well { VERIFY_INTERVAL } else { Duration::ZERO };
         if let Ok(Err(_)) = tokio::time::timeout(pause, applied.changed()).await {
             return;

@@ -132,8 +132,11 @@ fn machine(config: &Config) -> Vec<String> {
 /// Returns addresses that could not be opened after a start or a restart.
 fn listeners(config: &Config) -> Vec<BindError> {
     let running = Running::find("pop", &config.data_dir);
-    let sip = config.sip.iter().map(|l| (l.transport, l.address, sockets::sip(*l).err()));
-    let phones = config.phones.listen.iter();
+    // The partner may have the addresses of a pair, or on the same host their ports.
+    let is_fixed = |_: &&SipListen| config.partner.is_none();
+    let sip = config.sip.iter().filter(is_fixed);
+    let sip = sip.map(|l| (l.transport, l.address, sockets::sip(*l).err()));
+    let phones = config.phones.listen.iter().filter(is_fixed);
     let sip = sip.chain(phones.map(|l| (l.transport, l.address, sockets::phones(*l).err())));
     let overlay = config.overlay_listen.iter();
     let overlay = overlay.map(|at| (Transport::Udp, *at, sockets::overlay(*at).err()));
@@ -182,7 +185,7 @@ fn forgeable_trunks(config: &Config) -> Option<String> {
 
 /// One media port stands for all of an address: that must be ours.
 fn media(config: &Config) -> impl Iterator<Item = BindError> {
-    config.media_addresses.all().filter_map(|address| {
+    config.media_addresses.all().filter(|_| config.partner.is_none()).filter_map(|address| {
         let source = UdpSocket::bind((address, 0)).err()?;
         Some(BindError { table: "media", key: "address", what: address.to_string(), source })
     })

@@ -66,6 +66,13 @@ struct Child {
     listen: Vec<SocketAddr>,
     advertise: Vec<String>,
     admin: SocketAddr,
+    parents_partner: Option<PopId>,
+}
+
+impl Apps {
+    pub(super) fn parents_partner(&self) -> Option<&PopId> {
+        self.child.as_ref()?.parents_partner.as_ref()
+    }
 }
 
 pub(super) fn is_node_file(text: &str) -> bool {
@@ -179,7 +186,8 @@ impl AppsFile {
                 "give the child a port of its own",
             ));
         }
-        Ok(Child { id, listen, advertise: advertise(&overlay).map_err(in_apps)?, admin })
+        let advertise = advertise(&overlay).map_err(in_apps)?;
+        Ok(Child { id, listen, advertise, admin, parents_partner: pop.partner.clone() })
     }
 }
 
@@ -196,7 +204,7 @@ impl Config {
         if !self.is_pop {
             return Some(self.clone());
         }
-        let Child { id, listen, advertise, admin } = apps.child.clone()?;
+        let Child { id, listen, advertise, admin, .. } = apps.child.clone()?;
         Some(Self {
             id,
             is_pop: false,
@@ -205,6 +213,7 @@ impl Config {
             overlay_advertise: advertise,
             admin,
             sip: Vec::new(),
+            partner: None,
             ..self.clone()
         })
     }

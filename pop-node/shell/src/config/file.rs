@@ -101,6 +101,8 @@ pub(super) struct Pop {
     pub(super) data_dir: PathBuf,
     pub(super) cdr_days: Option<u16>,
     pub(super) heir: Option<String>,
+    pub(super) partner: Option<String>,
+    pub(super) address_move_seconds: Option<u32>,
     #[serde(default)]
     pub(super) residency: bool,
     #[serde(default)]

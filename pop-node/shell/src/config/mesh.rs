@@ -3,18 +3,20 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
 
 use mesh_identity::first::Addresses;
 use mesh_identity::place::is_assigned;
 use pop_core::pop::InheritedAddresses;
 use proto::control::Location;
 use proto::id::PopId;
+use proto::identity::CHILD_SUFFIX;
 use url::Url;
 
 use super::file::{Inherit, Overlay, Pop};
 use super::media::media_addresses;
 use super::sip::sip_listen;
-use super::{Config, ConfigError, socket_address};
+use super::{Config, ConfigError, ConfigErrors, socket_address};
 
 pub(super) fn pop_id(id: &str) -> Result<PopId, ConfigError> {
     let fix = "use the name in this POP's certificate, such as \"fra1\"";
@@ -65,6 +67,26 @@ fn is_plain_origin(origin: &str) -> bool {
 }
 
 impl Config {
+    pub(super) fn check_partner(&self, found: &mut ConfigErrors) {
+        let conflicts = [
+            (!self.is_pop, "is set on an application node", "remove it"),
+            (
+                self.heir.is_some() || !self.inherit.is_empty(),
+                "is set together with heir or [[inherit]]",
+                "remove those: a partner replaces them",
+            ),
+            (
+                self.is_pop && self.media_shared,
+                "is set together with [media] shared_port",
+                "give [media] ports instead, with the same range for both POPs",
+            ),
+        ];
+        for (_, problem, fix) in conflicts.into_iter().filter(|it| it.0 && self.partner.is_some()) {
+            let problem = problem.to_owned();
+            found.add(ConfigError::Value { table: "pop", key: "partner", problem, fix });
+        }
+    }
+
     /// Returns this host's addresses, if the overlay advertises one that the host does not have.
     pub fn nat(&self) -> Option<Addresses> {
         self.overlay_listen.iter().zip(&self.overlay_advertise).find_map(|(listen, advertised)| {
@@ -73,13 +95,36 @@ impl Config {
         })
     }
 
+    pub fn local_routes(&self) -> LocalRoutes {
+        let partner = self.partner.as_ref().or_else(|| self.apps.as_ref()?.parents_partner());
+        LocalRoutes { child: self.child_routes(), partner: partner.cloned().zip(self.nat()) }
+    }
+
     /// Maps the advertised addresses of this POP's own application node to those that it listens on, unless
-    /// they are this host's. NAT may not lead from a host to its own public address.
-    pub fn child_routes(&self) -> BTreeMap<String, String> {
+    /// they are this host's.
+    fn child_routes(&self) -> BTreeMap<String, String> {
         let Some(child) = self.app_node().filter(|_| self.is_pop) else { return BTreeMap::new() };
         let is_local = |at: &str| at.parse().is_ok_and(|at: SocketAddr| is_assigned(at.ip()));
         let listens = child.overlay_listen.iter().map(|listen| dialable(*listen).to_string());
         child.overlay_advertise.into_iter().zip(listens).filter(|(at, _)| !is_local(at)).collect()
+    }
+}
+
+/// Where to dial the nodes on this host, because NAT may not lead from a host to its own public address.
+#[derive(Debug, Default)]
+pub struct LocalRoutes {
+    child: BTreeMap<String, String>,
+    /// A partner with our public address is on this host. Other POPs with it may be behind forwarded ports.
+    partner: Option<(PopId, Addresses)>,
+}
+
+impl LocalRoutes {
+    pub fn route(&self, peer: &PopId, advertised: &str) -> String {
+        let pop = peer.as_str().strip_suffix(CHILD_SUFFIX).unwrap_or(peer.as_str());
+        match &self.partner {
+            Some((partner, nat)) if partner.as_str() == pop => nat.route(advertised),
+            _ => self.child.get(advertised).map_or(advertised, String::as_str).to_owned(),
+        }
     }
 }
 
@@ -97,6 +142,28 @@ pub(super) fn heir(pop: &Pop) -> Result<Option<PopId>, ConfigError> {
     match &pop.heir {
         Some(heir) if *heir == pop.id => Err(refused("is this POP itself".to_owned())),
         heir => heir.as_deref().map(PopId::new).transpose().map_err(|e| refused(e.to_string())),
+    }
+}
+
+pub(super) fn partner(pop: &Pop) -> Result<Option<PopId>, ConfigError> {
+    let fix = "name another POP, whose file names this one as its partner, or leave it out";
+    let refused = |problem| ConfigError::Value { table: "pop", key: "partner", problem, fix };
+    match &pop.partner {
+        Some(partner) if *partner == pop.id => Err(refused("is this POP itself".to_owned())),
+        id => id.as_deref().map(PopId::new).transpose().map_err(|e| refused(e.to_string())),
+    }
+}
+
+pub(super) fn address_move(pop: &Pop) -> Result<Duration, ConfigError> {
+    // Clouds have been reported to take 15 to 20 s for an address.
+    match pop.address_move_seconds.unwrap_or(if pop.partner.is_some() { 30 } else { 10 }) {
+        seconds @ 1..=300 => Ok(Duration::from_secs(seconds.into())),
+        seconds => Err(ConfigError::Value {
+            table: "pop",
+            key: "address_move_seconds",
+            problem: format!("is {seconds}"),
+            fix: "give seconds from 1 to 300, such as 30",
+        }),
     }
 }
 

@@ -27,8 +27,10 @@ pub use apps::Apps;
 pub use callers::{ReputationConfig, StirConfig};
 use file::{File, NodeFile};
 use media::{media_addresses, media_dscp, media_ports, media_threads, opus_complexity};
+pub use mesh::LocalRoutes;
 use mesh::{
-    advertise, endpoints, heir, heritage, label, location, pop_id, site, upstreams, web_url,
+    address_move, advertise, endpoints, heir, heritage, label, location, partner, pop_id, site,
+    upstreams, web_url,
 };
 pub use phones::Phones;
 use pop_core::pop::{Advertise, InheritedAddresses, MediaAddresses};
@@ -36,6 +38,10 @@ use pop_sip::sip::Transport;
 use proto::id::PopId;
 use sip::{liveness, sip_listen};
 pub use speech::{Engine, SpeechConfig};
+
+use crate::export;
+
+const LOOPBACK: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
 /// A leg has one RTP and one RTCP port.
 const PORTS_PER_LEG: u32 = 2;
@@ -142,6 +148,10 @@ pub struct Config {
     pub cdr_days: Option<u16>,
     /// `[pop] heir` is the POP that has our addresses when we are lost.
     pub heir: Option<PopId>,
+    /// `[pop] partner` is the other POP of an active/standby pair.
+    pub partner: Option<PopId>,
+    /// `[pop] address_move_seconds`.
+    pub address_move: std::time::Duration,
     /// With `[pop] residency`, checkpoints stay in the region.
     pub residency: bool,
     /// With `[pop] strict_residency`, they do so even if no POP there could save the call.
@@ -179,7 +189,7 @@ pub struct Config {
     pub control: Vec<String>,
     pub tls: TlsFiles,
     pub admin: SocketAddr,
-    pub export: crate::export::Settings,
+    pub export: export::Settings,
     /// The routers that report on the upstreams, from `[bgp]`.
     pub bgp: Option<crate::bgp::Settings>,
     /// Where call records are delivered, from `[[outbox]]`.
@@ -240,7 +250,6 @@ impl Config {
         let (file, mistakes) = read_file(text, is_pop);
         let mut found = ConfigErrors(mistakes.iter().map(|e| toml_error(text, path, e)).collect());
         let Some(file) = file else { return (None, found.0) };
-        let loopback = IpAddr::from([127, 0, 0, 1]);
         let id = found.ok(pop_id(&file.pop.id));
         let region = found.ok(label("region", &file.pop.region));
         let mesh = found.ok(label("mesh", &file.pop.mesh));
@@ -250,8 +259,7 @@ impl Config {
         let bgp = found.ok(bgp(&file)).flatten();
         let listen = found.ok(upstreams(&file.overlay));
         let advertised = listen.as_ref().and_then(|_| found.ok(advertise(&file.overlay)));
-        let export =
-            crate::export::Settings::read(file.admin.hep.as_deref(), file.admin.otlp.as_deref());
+        let export = export::Settings::read(file.admin.hep.as_deref(), file.admin.otlp.as_deref());
         let media = media_addresses("media", "address", &file.media.address);
         let admin = socket_address("admin", "listen", &file.admin.listen);
         let outbox = crate::outbox::settings(&file.outbox, &file.pop.id);
@@ -267,6 +275,8 @@ impl Config {
             web_url: found.ok(web_url(&file.pop)).unwrap_or_default(),
             site: found.ok(site(&file.pop)).unwrap_or_default(),
             heir: found.ok(heir(&file.pop)).flatten(),
+            partner: found.ok(partner(&file.pop)).flatten(),
+            address_move: found.ok(address_move(&file.pop)).unwrap_or_default(),
             inherit: file.inherit.iter().filter_map(|one| found.ok(heritage(one))).collect(),
             region: region.unwrap_or_default(),
             mesh: mesh.unwrap_or_default(),
@@ -276,7 +286,7 @@ impl Config {
             sip_certificates: file.sip.certificate.clone(),
             advertise: advertise::read(&file.sip, &file.media, &mut found),
             liveness: liveness(&file.sip, &mut found),
-            media_addresses: found.ok(media).unwrap_or(loopback.into()),
+            media_addresses: found.ok(media).unwrap_or(LOOPBACK.into()),
             opus_complexity: found.ok(opus_complexity(file.media.opus_complexity)).flatten(),
             media_ports: found.ok(media_ports(&file.media)).unwrap_or(1024..=u16::MAX),
             media_shared: file.media.shared_port.is_some(),
@@ -292,7 +302,7 @@ impl Config {
             control: found.ok(endpoints(file.control.endpoints)).unwrap_or_default(),
             tls: TlsFiles { ca: file.tls.ca, cert: file.tls.cert, key: file.tls.key },
             export: found.ok(export).unwrap_or_default(),
-            admin: found.ok(admin).unwrap_or(SocketAddr::new(loopback, 0)),
+            admin: found.ok(admin).unwrap_or(SocketAddr::new(LOOPBACK, 0)),
             defences: found.ok(file.sickness.read()).unwrap_or_default(),
             stir: file.stir,
             reputation: file.reputation,
@@ -324,6 +334,7 @@ impl Config {
         self.phones = phones.map(|phones| phones.read(self, found)).unwrap_or_default();
         self.check_sip_tls(found);
         self.check_inherited(found);
+        self.check_partner(found);
         self.stir.check(found);
         self.reputation.iter().for_each(|reputation| reputation.check(found));
     }

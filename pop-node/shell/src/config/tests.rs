@@ -141,7 +141,8 @@ fn routers_and_their_neighbors_are_checked() {
 fn an_heir_and_what_it_inherits_are_checked() {
     let heir = GOOD.replacen("# heir = ", "heir = ", 1);
     assert_eq!(parse(&heir).unwrap().heir.unwrap().as_str(), "fra2");
-    let own = parse(&heir.replacen("\"fra2\"", "\"fra1\"", 1)).unwrap_err().to_string();
+    let own = heir.replacen("heir = \"fra2\"", "heir = \"fra1\"", 1);
+    let own = parse(&own).unwrap_err().to_string();
     assert!(own.starts_with("[pop] heir is this POP itself; "), "{own}");
     let good =
         "[[inherit]]\npop = \"fra3\"\nsip = [\"udp:203.0.113.1:5060\"]\nmedia = \"203.0.113.1\"\n";
@@ -160,6 +161,23 @@ fn an_heir_and_what_it_inherits_are_checked() {
     for shared in [ours, format!("{good}{good}")] {
         let text = parse(&format!("{GOOD}\n{shared}")).unwrap_err().to_string();
         assert!(text.contains("also in [sip] listen or another [[inherit]]"), "{text}");
+    }
+}
+
+#[test]
+fn a_partner_is_another_pop_with_a_port_for_each_call() {
+    let paired = GOOD.replacen("# partner = ", "partner = ", 1);
+    let config = parse(&format!("{paired}\n[apps]")).unwrap();
+    assert_eq!(config.app_node().unwrap().partner, None);
+    assert_eq!((config.partner.unwrap().as_str(), config.address_move.as_secs()), ("fra2", 30));
+    for (from, to, expected) in [
+        ("partner = \"fra2\"", "partner = \"fra1\"", "[pop] partner is this POP itself"),
+        ("# heir = ", "heir = ", "[pop] partner is set together with heir"),
+        ("\nports = ", "\nshared_port = 20000 # ", "[pop] partner is set together with [media]"),
+        ("# address_move_seconds = 30", "address_move_seconds = 0", "[pop] address_move_seconds"),
+    ] {
+        let text = parse(&paired.replacen(from, to, 1)).unwrap_err().to_string();
+        assert!(text.starts_with(expected), "{text}");
     }
 }
 

@@ -60,6 +60,8 @@ pub enum Event {
     Fenced,
     /// The POP was declared lost and others have its calls; it registers again.
     Lost,
+    /// The POP has registered again in order to leave its calls to its partner.
+    Yielded,
     /// The control plane refuses our certificate as revoked, or accepts it again.
     Revoked(bool),
     /// Until then no majority of the control nodes can have found this POP lost.
@@ -148,6 +150,8 @@ pub struct Shared {
     fenced: AtomicU64,
     /// Our latest epoch that was declared lost, though no newer process has our name.
     lost: AtomicU64,
+    /// Our latest epoch that is to end for our partner's sake.
+    yielded: AtomicU64,
     fenced_changed: Notify,
 }
 
@@ -212,19 +216,36 @@ impl Shared {
         self.fenced_changed.notify_one();
     }
 
-    /// Returns when `epoch` is over; that an older one was is no news. True means that it was found lost, and
-    /// nobody else has the name.
-    async fn until_over(&self, epoch: u64) -> bool {
+    /// Registers again, which makes our partner the active POP of the pair.
+    pub fn yield_epoch(&self) {
+        self.yielded.fetch_max(self.epoch.load(Ordering::Relaxed), Ordering::Relaxed);
+        self.fenced_changed.notify_one();
+    }
+
+    /// Returns when `epoch` is over; that an older one was is no news.
+    async fn until_over(&self, epoch: u64) -> EpochEnd {
         loop {
             if self.fenced.load(Ordering::Relaxed) >= epoch {
-                return false;
+                return EpochEnd::Replaced;
             }
             if self.lost.load(Ordering::Relaxed) >= epoch {
-                return true;
+                return EpochEnd::Lost;
+            }
+            if self.yielded.load(Ordering::Relaxed) >= epoch {
+                return EpochEnd::Yielded;
             }
             self.fenced_changed.notified().await;
         }
     }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum EpochEnd {
+    /// A newer process has the name.
+    Replaced,
+    /// It was fenced, and nobody else has the name.
+    Lost,
+    Yielded,
 }
 
 #[derive(Debug)]
@@ -281,6 +302,7 @@ impl Client {
             queries,
             fenced: AtomicU64::new(0),
             lost: AtomicU64::new(0),
+            yielded: AtomicU64::new(0),
             fenced_changed: Notify::new(),
         });
         tokio::spawn(revocation::run(shared.revoked.subscribe(), marker, events.clone()));
@@ -346,31 +368,46 @@ struct Register {
 impl Register {
     async fn run(self, seed: u64) {
         let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5), seed);
+        let mut is_yielding = false;
         let epoch = loop {
             // The id stays the same until it is answered: a lost answer does not count twice.
             let request_id = hex::encode(self.credentials.random::<16>());
             let registered = self.until_answered(&request_id, &mut backoff).await;
             let epoch = registered.epoch;
             tracing::info!(epoch, "registered with the control plane");
+            if registered.partner != self.pop.partner {
+                tracing::error!(
+                    "the control nodes do not know [pop] partner, so this POP takes no calls: upgrade them, and restart it"
+                );
+            }
+            // The calls go on here until the partner has them.
+            if is_yielding && self.events.send(Event::Yielded).await.is_err() {
+                return;
+            }
             self.shared.revoked.send_replace(false);
             if self.events.send(Event::Registered(Epoch(epoch))).await.is_err() {
                 return;
             }
             self.shared.epoch.store(epoch, Ordering::Relaxed);
             self.shared.registered.notify_waiters();
-            let is_lost = tokio::select! {
-                is_lost = self.shared.until_over(epoch) => is_lost,
-                () = self.shared.until_revocation_lasts() => true,
+            let end = tokio::select! {
+                end = self.shared.until_over(epoch) => end,
+                () = self.shared.until_revocation_lasts() => EpochEnd::Lost,
                 never = self.locate(&registered) => match never {},
             };
-            if !is_lost {
+            if end == EpochEnd::Replaced {
                 break epoch;
+            }
+            // Refused heartbeats of the old epoch must not be taken for the sign of a newer process.
+            self.shared.epoch.store(0, Ordering::Relaxed);
+            is_yielding = end == EpochEnd::Yielded;
+            if is_yielding {
+                continue;
             }
             tracing::warn!(
                 epoch,
                 "this POP was fenced while it was unreachable, and its calls failed over: releasing them and registering again"
             );
-            self.shared.epoch.store(0, Ordering::Relaxed);
             if self.events.send(Event::Lost).await.is_err() {
                 return;
             }

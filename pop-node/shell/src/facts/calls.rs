@@ -179,7 +179,8 @@ fn add_standing(
         });
     }
     for (id, health) in pop.watched_trunks(now) {
-        if health.state == TrunkState::Down {
+        // A standby pings nothing, so what it knows is from its time as the active POP.
+        if health.state == TrunkState::Down && !pop.is_standby() {
             trunks.entry(id).or_default().down = Some(health.to_string());
         }
     }

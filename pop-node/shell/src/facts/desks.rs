@@ -138,7 +138,7 @@ fn bound(status: DeskStatus) -> DeskStatus {
     DeskStatus {
         database_error: status.database_error.as_ref().map(clean),
         channel_errors: channels.map(|(name, why)| (probe::excerpt(name), clean(why))).collect(),
-        has_older_settings: status.has_older_settings,
+        ..status
     }
 }
 

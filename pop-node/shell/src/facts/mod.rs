@@ -8,6 +8,7 @@ mod crashes;
 mod desks;
 pub(crate) mod host;
 mod neighbours;
+mod pair;
 mod probe;
 mod routes;
 mod steps;
@@ -85,6 +86,7 @@ struct Sample {
     ticks: Ticks,
     unguarded: usize,
     view_is_live: bool,
+    is_opening: bool,
     unreached: Vec<String>,
 }
 
@@ -153,9 +155,10 @@ impl FactCollector {
                 pop.guarding().unguarded,
                 pop.unreached(),
                 pop.caller_counters(),
+                pair::is_opening(pop),
             )
         });
-        let Ok((counters, unguarded, unreached, callers)) = read.await else { return };
+        let Ok((counters, unguarded, unreached, callers, is_opening)) = read.await else { return };
         for (result, count) in callers.verifications {
             self.note(&format!("{STIR_PREFIX}{result}"), count);
         }
@@ -191,6 +194,7 @@ impl FactCollector {
             ticks: Ticks::read(),
             unguarded,
             view_is_live,
+            is_opening,
             unreached,
         });
     }
@@ -259,7 +263,10 @@ impl FactCollector {
         let ports = &self.config.media_ports;
         let obstacle = self.page.media.kernel_relay().err();
         let Neighbours { proxy, backup } = self.neighbours.borrow().clone();
+        let is_stuck = samples.iter().take_while(|sample| sample.is_opening).count() > 1;
         PopFacts {
+            pair: pair::collect(&self.config, is_stuck, self.page.clock.uptime()),
+            heir: pair::heir(&self.config),
             proxy,
             backup,
             media_ports: format!("{}-{}", ports.start(), ports.end()),

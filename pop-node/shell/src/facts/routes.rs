@@ -48,7 +48,7 @@ pub(super) fn egress_routes(config: &Config) -> Vec<EgressRoute> {
     getifaddrs().into_iter().flatten().filter_map(way).collect()
 }
 
-fn ip_of(held: &InterfaceAddress) -> Option<IpAddr> {
+pub(super) fn ip_of(held: &InterfaceAddress) -> Option<IpAddr> {
     let address = held.address.as_ref()?;
     let v4 = address.as_sockaddr_in().map(|v4| IpAddr::V4(v4.ip()));
     v4.or_else(|| address.as_sockaddr_in6().map(|v6| IpAddr::V6(v6.ip())))

@@ -33,6 +33,7 @@ pub use registry::Instance;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use crate::clock::Clock;
+use crate::config::LocalRoutes;
 use crate::drops::Drops;
 use crate::media;
 use crate::quic::{OverlaySocket, SharedRuntime};
@@ -77,7 +78,7 @@ pub enum Event {
 pub(crate) struct Context {
     own: PopId,
     own_tag: PopTag,
-    local_routes: BTreeMap<String, String>,
+    local_routes: LocalRoutes,
     /// Identifies this process to its peers.
     instance: Instance,
     /// The key shares for all peers are made from this.
@@ -276,8 +277,7 @@ fn replace(old: &quinn::Connection) {
 
 pub struct Settings {
     pub own: PopId,
-    /// Advertised addresses of peers on this host, and where to dial them instead.
-    pub local_routes: BTreeMap<String, String>,
+    pub local_routes: LocalRoutes,
     /// Determines window sizes and stream counts.
     pub max_calls: u32,
     /// The secret of stateless resets is kept here.
@@ -337,10 +337,8 @@ fn wanted(context: &Context, peers: &[Peer]) -> BTreeMap<(PopId, peer::Upstreams
     let higher = peers.iter().filter(|peer| peer.id > context.own);
     let addresses = higher.flat_map(|peer| {
         let addresses = peer.address.split(',').take(usize::from(PathId::UPSTREAMS_MAX));
-        let addresses = addresses.map(|at| context.local_routes.get(at).map_or(at, String::as_str));
-        (0_u8..)
-            .zip(addresses)
-            .map(|(theirs, address)| (peer.id.clone(), theirs, address.to_owned()))
+        let addresses = addresses.map(|at| context.local_routes.route(&peer.id, at));
+        (0_u8..).zip(addresses).map(|(theirs, address)| (peer.id.clone(), theirs, address))
     });
     let paths = addresses.flat_map(|(id, theirs, address)| {
         (0..context.upstreams())

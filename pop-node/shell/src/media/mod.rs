@@ -293,6 +293,8 @@ pub struct ThreadSettings {
     pub shared: Option<(MediaAddresses, u16)>,
     /// The differentiated services code point of RTP and RTCP.
     pub dscp: u8,
+    /// The media addresses are those of a pair, which the host may get only after its ports are opened.
+    pub is_floating: bool,
     /// There are this many threads, at least one. A call lives on one of them.
     pub threads: u8,
     /// Each thread stays on a core of its own.
@@ -307,6 +309,7 @@ impl Default for ThreadSettings {
         Self {
             shared: None,
             dscp: 46,
+            is_floating: false,
             threads: 1,
             pinned: false,
             kernel: Err(Unavailable::SwitchedOff),
@@ -384,7 +387,7 @@ fn start_one(
     let kernel = thread_settings.kernel.as_ref().ok().map(|relay| relay.open_thread(number, clock));
     let kernel = kernel.transpose().map_err(io::Error::other)?;
     kernel.iter().try_for_each(|maps| poll.add_ring(&maps.ring))?;
-    let dscp = thread_settings.dscp;
+    let ThreadSettings { dscp, is_floating, .. } = *thread_settings;
     let wake = Arc::new(Wake {
         waker,
         pending: AtomicBool::new(false),
@@ -399,7 +402,7 @@ fn start_one(
         if let Some(core) = core {
             cores::pin_to_core(core);
         }
-        let network = thread::Network { poll, shared, kernel, dscp };
+        let network = thread::Network { poll, shared, kernel, dscp, is_floating };
         thread::Thread::new(network, inputs, output, clock, config).run();
     };
     let join = std::thread::Builder::new().name(format!("media{number}")).spawn(run)?;

@@ -50,7 +50,7 @@ pub(super) fn port_of(token: u64) -> Option<(usize, Port)> {
 impl AddressSockets {
     /// Opens RTP at `local`, RTCP at the next port.
     fn open(local: SocketAddr, dscp: u8, poll: &Poll, tokens: (u64, u64)) -> io::Result<Self> {
-        let (rtp, rtcp) = bind(local, dscp)?;
+        let (rtp, rtcp) = bind(local, dscp, false)?;
         sockets::hold(&rtp, SOCKET_BYTES, local)?;
         poll.add(&rtp, tokens.0)?;
         poll.add(&rtcp, tokens.1)?;

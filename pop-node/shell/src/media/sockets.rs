@@ -29,11 +29,18 @@ pub(super) fn leg_of(token: u64) -> (LegId, Port) {
 pub(super) const PACKET_BYTES_MAX: usize = 25 * 64;
 
 /// Opens RTP at `local` and RTCP at the next port (RFC 3550 §11), both marked with `dscp`.
-pub(super) fn bind(local: SocketAddr, dscp: u8) -> io::Result<(UdpSocket, UdpSocket)> {
+pub(super) fn bind(
+    local: SocketAddr,
+    dscp: u8,
+    is_floating: bool,
+) -> io::Result<(UdpSocket, UdpSocket)> {
     let next = local.port().checked_add(1).ok_or(io::ErrorKind::InvalidInput)?;
     let open = |port| -> io::Result<UdpSocket> {
         let address = SocketAddr::new(local.ip(), port);
         let socket = Socket::new(Domain::for_address(address), Type::DGRAM.nonblocking(), None)?;
+        if is_floating {
+            crate::sockets::allow_absent(&socket, address)?;
+        }
         socket.bind(&address.into())?;
         // The DSCP is the upper six bits of what was TOS and traffic class (RFC 2474 §3).
         let class = u32::from(dscp) << 2;
@@ -62,9 +69,10 @@ impl Sockets {
         leg: LegId,
         local: SocketAddr,
         dscp: u8,
+        is_floating: bool,
         poll: &Poll,
     ) -> io::Result<()> {
-        let (rtp, rtcp) = bind(local, dscp)?;
+        let (rtp, rtcp) = bind(local, dscp, is_floating)?;
         poll.add(&rtp, token(leg, Port::Rtp))?;
         poll.add(&rtcp, token(leg, Port::Rtcp))?;
         let before = self.0.insert(leg, Pair { local, rtp, rtcp, is_paced: false });
@@ -110,7 +118,7 @@ mod tests {
         for ip in ["127.0.0.1", "::1"] {
             let (rtp, rtcp) = (20_000..60_000)
                 .step_by(2)
-                .find_map(|port| bind(SocketAddr::new(ip.parse().unwrap(), port), 46).ok())
+                .find_map(|port| bind(SocketAddr::new(ip.parse().unwrap(), port), 46, false).ok())
                 .unwrap();
             for socket in [rtp, rtcp] {
                 let socket = socket2::SockRef::from(&socket);

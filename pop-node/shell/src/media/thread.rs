@@ -66,6 +66,7 @@ pub(super) struct Network {
     pub(super) shared: Option<Shared>,
     pub(super) kernel: Option<ThreadMaps>,
     pub(super) dscp: u8,
+    pub(super) is_floating: bool,
 }
 
 pub(super) struct Thread {
@@ -82,6 +83,7 @@ pub(super) struct Thread {
     /// Shared sockets, used instead of per-leg sockets.
     shared: Option<(Shared, Batch)>,
     dscp: u8,
+    is_floating: bool,
     /// RTP and RTCP made here waits for the others of its turn, but only on the shared ports.
     made: Vec<(Bytes, SocketAddr)>,
     links: Links,
@@ -104,7 +106,7 @@ pub(super) struct Thread {
 
 impl Thread {
     pub(super) fn new(
-        Network { poll, shared, kernel, dscp }: Network,
+        Network { poll, shared, kernel, dscp, is_floating }: Network,
         inputs: Inputs,
         output: Output,
         clock: Clock,
@@ -126,6 +128,7 @@ impl Thread {
             ring,
             shared: shared.map(|shared| (shared, Batch::new())),
             dscp,
+            is_floating,
             made: Vec::new(),
             reports: Vec::new(),
             inputs,
@@ -304,7 +307,8 @@ impl Thread {
         }
         if let MediaCommand::OpenLeg { leg, local } = command
             && self.shared.is_none()
-            && let Err(error) = self.sockets.open(*leg, *local, self.dscp, &self.poll)
+            && let Err(error) =
+                self.sockets.open(*leg, *local, self.dscp, self.is_floating, &self.poll)
         {
             self.output.drops.count(Reason::MediaBindFailed);
             // Without descriptors, every call would have several lines.

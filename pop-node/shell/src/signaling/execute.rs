@@ -68,6 +68,7 @@ impl Signaling {
                 self.outputs.cdr.settle(call, is_exported);
             }
             PopCommand::Notice(notice) => super::notice::log(notice),
+            PopCommand::FloatingAddress(command) => self.move_address(command),
             PopCommand::Inherit(heritage) => self.inherit(&heritage),
             PopCommand::Disinherit(heritage) => {
                 tracing::info!(pop = %heritage.pop, "the POP is back: releasing its addresses");

@@ -7,6 +7,7 @@
 
 mod checkup;
 mod execute;
+mod floating;
 mod gate;
 mod links;
 mod notice;
@@ -26,6 +27,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+pub use floating::FloatingSockets;
 pub use phones::PhoneSockets;
 use pop_core::pop::{CallStream, Pop};
 use pop_media::media::MediaEvent;
@@ -102,6 +104,7 @@ pub struct Outputs {
     pub udp: Udp,
     pub tcp: Tcp,
     pub phones: PhoneSockets,
+    pub floating: FloatingSockets,
     pub tls: SipTls,
     pub media: media::Handle,
     /// The loop needs the links to close them all.
@@ -285,7 +288,7 @@ impl Signaling {
             return Some(std::time::Instant::now());
         }
         let retry = (!self.held.is_empty()).then(|| self.clock.now() + MEDIA_RETRY);
-        let core = self.pop.poll_timeout();
+        let core = proto::time::earlier(self.pop.poll_timeout(), self.outputs.floating.deadline());
         proto::time::earlier(proto::time::earlier(core, self.publish), retry)
             .map(|at| self.clock.deadline(at))
     }
@@ -324,6 +327,9 @@ impl Signaling {
         }
         // Timers run also after other events: under load the timer alone could come late.
         let may_send = self.muted.is_none();
+        if may_send {
+            self.open_floating(now);
+        }
         if may_send && self.pop.poll_timeout().is_some_and(|at| at <= now) {
             self.pop.handle_timeout(now);
         }
@@ -351,6 +357,7 @@ impl Signaling {
                 let calls = calls.saturating_sub(kept);
                 tracing::warn!(calls, kept, "released the calls that failed over to other POPs");
             }
+            control::Event::Yielded => self.pop.retire(now),
             control::Event::Lease(until) => {
                 let until = self.clock.instant(until);
                 // A lease that was given before the pause is no longer valid.

@@ -9,7 +9,7 @@ use proto::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 use super::{Signaling, SipEvent, Tcp, Udp};
-use crate::config::Phones;
+use crate::config::Config;
 use crate::drops::{Drops, Reason};
 use crate::run::{EVENTS_MAX, RunError};
 use crate::sip_tls::Progress;
@@ -20,20 +20,24 @@ use crate::sockets::{self, SipSocket};
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct PhoneSockets {
-    udp: Udp,
-    tcp: Tcp,
+    pub(super) udp: Udp,
+    pub(super) tcp: Tcp,
     pub(super) events: mpsc::Receiver<SipEvent>,
     /// Each connection is looked at again at its time, and forgotten then if it has ended.
     trials: VecDeque<(Instant, Flow)>,
 }
 
 impl PhoneSockets {
-    pub fn start(config: &Phones, drops: &Drops) -> Result<Self, RunError> {
+    /// A POP with a partner opens them when it becomes active.
+    pub fn start(
+        Config { phones: config, partner, .. }: &Config,
+        drops: &Drops,
+    ) -> Result<Self, RunError> {
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let mut udp = Udp::start(Vec::new(), &sender, drops.clone())?;
         let mut tcp = Tcp::start(Vec::new(), config.max_connections, sender, drops.clone())?
             .for_phones(config.behind_proxy);
-        for listen in &config.listen {
+        for listen in config.listen.iter().filter(|_| partner.is_none()) {
             match sockets::phones(*listen)? {
                 SipSocket::Udp(socket) => udp.open(socket)?,
                 SipSocket::Tcp(listener) => tcp.listen(listen.transport, listener)?,

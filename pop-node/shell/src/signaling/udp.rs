@@ -84,6 +84,10 @@ impl Udp {
         }
     }
 
+    pub(super) fn close_all(&mut self) {
+        std::mem::take(&mut self.sockets).into_values().for_each(|(_, reader)| reader.abort());
+    }
+
     /// Returns false if the kernel reports the destination as unreachable. A full buffer is a lost packet, as any
     /// other on the way: SIP sends again.
     pub(super) fn send(&self, flow: Flow, bytes: &[u8]) -> bool {

@@ -292,6 +292,7 @@ impl Follower {
                 | Event::Lost
                 | Event::Revoked(_)
                 | Event::Lease(_)
+                | Event::Yielded
                 | Event::CapGrants(_) => {}
                 Event::Snapshot(view) => self.view = *view,
                 Event::View(update) => {
@@ -466,6 +467,7 @@ async fn an_older_process_keeps_away_once_it_is_fenced() {
             | Event::Lost
             | Event::Revoked(_)
             | Event::Lease(_)
+            | Event::Yielded
             | Event::CapGrants(_) => {}
         }
     }

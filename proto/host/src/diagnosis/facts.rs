@@ -71,6 +71,39 @@ pub struct PopFacts {
     /// Reported by the first POP of a host of `meshctl up`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupFacts>,
+    /// Reported by a POP with `[pop] partner`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pair: Option<PairFacts>,
+    /// Its `[pop] heir`, if that can continue calls at this POP's addresses.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub heir: Option<String>,
+}
+
+/// One POP of an active/standby pair.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PairFacts {
+    /// Equal for POPs in one network namespace of one host, between which no address has to move.
+    pub network: String,
+    /// The host name of `[sip] advertise`.
+    pub name: Option<String>,
+    /// As session descriptions have them.
+    pub media_addresses: Vec<String>,
+    /// Its SIP and media addresses that an interface other than loopback has now.
+    pub assigned: Vec<IpAddr>,
+    /// Why it cannot open its sockets, although it is the active POP.
+    pub open_error: Option<String>,
+    /// The last report of `pop-node announce`; `None` if that has been silent for some seconds.
+    pub announcer: Option<AnnouncerFacts>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AnnouncerFacts {
+    /// The network brings the address here, according to the last check.
+    pub has_address: bool,
+    /// Why the address cannot be taken or released.
+    pub error: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -163,6 +196,8 @@ pub struct DeskStatus {
     pub channel_errors: BTreeMap<String, String>,
     /// desk.toml has changed since the instance started.
     pub has_older_settings: bool,
+    /// It calls back the customers whom a failure of the mesh has dropped.
+    pub reconnects: bool,
 }
 
 impl DeskStatus {

@@ -305,7 +305,10 @@ impl World {
             PopCommand::Notice(_) | PopCommand::LookUpCaller(_) => {}
             PopCommand::ProvisionalCdr(cdr) => self.keep_provisional(index, cdr, at),
             PopCommand::SettleCdr { call, is_exported } => self.settle(index, call, is_exported),
-            PopCommand::Resolve { .. } | PopCommand::Inherit(_) | PopCommand::Disinherit(_) => {
+            PopCommand::Resolve { .. }
+            | PopCommand::Inherit(_)
+            | PopCommand::Disinherit(_)
+            | PopCommand::FloatingAddress(_) => {
                 unreachable!("trunks have addresses, and POPs no heirs")
             }
         }

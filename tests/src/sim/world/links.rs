@@ -139,7 +139,8 @@ impl World {
             }
             Fault::CutOff(region, loss, lasts) => {
                 self.cut_pop_off(region, loss);
-                lasts
+                let is_late = self.plan.mutation == Some(Mutation::LearnOfFenceLate);
+                lasts + Duration::from_secs(if is_late { 3 } else { 0 })
             }
             Fault::Drain(region, lasts) => {
                 self.operator.steer(region, true, self.now);

@@ -43,7 +43,7 @@ impl World {
         let life = node.life + 1;
         let next_node = node.next_node;
         // Records on disk are on disk; all else is gone.
-        *node = PopNode::new(region, self.plan.seed.wrapping_add(life));
+        *node = PopNode::in_plan(region, &self.plan, life);
         node.connections = connections;
         node.life = life;
         node.next_node = next_node;
@@ -53,6 +53,7 @@ impl World {
                 node.media.handle_restart(&pop_id(region));
             }
         }
+        self.close_address(region);
         self.start_records(region);
         self.back(region);
         self.operator.register(region, self.now);
@@ -64,6 +65,7 @@ impl World {
         let Some(node) = self.pops.get_mut(region) else { return };
         node.is_up = true;
         // The shell hears no POP and no peer before it was told whether it is lost.
+        self.send_epochs();
         self.answer_beat(region);
         let Some(node) = self.pops.get_mut(region) else { return };
         let missed = std::mem::take(&mut node.missed);

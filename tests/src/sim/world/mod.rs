@@ -1,6 +1,7 @@
 //! The clock, the queue of what is under way, and the loop.
 
 mod caps;
+mod floating;
 mod liar;
 mod links;
 mod lost;
@@ -148,6 +149,8 @@ pub struct World {
     pub provisional: BTreeMap<(usize, CallId), Cdr>,
     /// How many of them were discarded.
     pub discarded: usize,
+    /// How often a POP has opened the floating address.
+    pub address_moves: usize,
     /// Halted replicas and other things that must never happen.
     pub complaints: Vec<String>,
     net: Net,
@@ -158,6 +161,7 @@ pub struct World {
     sync: Rng,
     counted: u64,
     lies: liar::Lies,
+    floating: floating::Floating,
     /// The POPs that live and are cut off: from what, and since when.
     cut_off: BTreeMap<usize, (Loss, Instant)>,
     /// The POP whose report a node has proposed, by node and proposal.
@@ -174,12 +178,13 @@ impl World {
             now: Instant::ZERO,
             trace: Trace::new(),
             control: regions().map(ControlNode::new).collect(),
-            pops: regions().map(|region| PopNode::new(region, plan.seed)).collect(),
-            carriers: regions().map(|r| Carrier::new(r, plan.seed, &plan.calls)).collect(),
+            pops: regions().map(|region| PopNode::in_plan(region, &plan, 0)).collect(),
+            carriers: regions().map(|r| Carrier::new(r, &plan)).collect(),
             operator: Operator::new(&plan),
             cdrs: Vec::new(),
             provisional: BTreeMap::new(),
             discarded: 0,
+            address_moves: 0,
             complaints: Vec::new(),
             net: Net::new(plan.seed, plan.conditions),
             links: PAIRS.into_iter().map(|ends| (ends, Link::default())).collect(),
@@ -190,6 +195,7 @@ impl World {
             sync: Rng::split(plan.seed, "disks"),
             counted: 0,
             lies: liar::Lies::default(),
+            floating: floating::Floating::default(),
             cut_off: BTreeMap::new(),
             reporters: BTreeMap::new(),
             steps_now: 0,

@@ -158,6 +158,9 @@ impl World {
                 }
                 node.epoch = epoch;
                 node.known = epoch;
+                if std::mem::take(&mut node.is_yielding) {
+                    self.on_pop(region, |node| node.pop.retire(now));
+                }
                 self.on_pop(region, |node| node.pop.set_epoch(Epoch(epoch), now));
             }
         }

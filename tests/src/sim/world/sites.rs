@@ -36,12 +36,19 @@ impl World {
             if to == carrier_sip(region) {
                 carrier.handle_sip(from, bytes, now);
             } else {
-                carrier.handle_rtp(to.port(), bytes);
+                carrier.handle_rtp(to.port(), bytes, now);
             }
             self.drain_carrier(region);
             return;
         };
-        if to == pop_sip(region) {
+        for receiver in self.receivers(region, to) {
+            self.udp_to_pop(receiver, from, to, bytes);
+        }
+    }
+
+    fn udp_to_pop(&mut self, region: usize, from: SocketAddr, to: SocketAddr, bytes: &Bytes) {
+        let now = self.now;
+        if to == pop_sip(self.plan.address_of(region)) {
             self.on_pop(region, |node| node.pop.handle_sip(Flow::udp(to, from), bytes, now));
             return;
         }
@@ -64,8 +71,16 @@ impl World {
         });
         if let Some((source, destination, length)) = forward {
             packet.truncate(length);
-            self.send_udp(source, destination, packet.into());
+            self.send_rtp(region, source, destination, packet.into());
         }
+    }
+
+    fn send_rtp(&mut self, region: usize, from: SocketAddr, to: SocketAddr, bytes: Bytes) {
+        self.check_sender(region, to);
+        if self.plan.mutation == Some(Mutation::RepeatPackets) && self.seventh() {
+            self.send_udp(from, to, bytes.clone());
+        }
+        self.send_udp(from, to, bytes);
     }
 
     pub(super) fn drain_carrier(&mut self, region: usize) {
@@ -100,6 +115,7 @@ impl World {
     pub(super) fn pop_command(&mut self, region: usize, command: PopCommand) {
         let now = self.now;
         match command {
+            PopCommand::SendSip { .. } if !self.can_send_sip(region) => {}
             PopCommand::SendSip { flow, bytes } => self.send_udp(flow.local, flow.remote, bytes),
             PopCommand::OpenStream { stream } => self.open_stream(region, stream),
             PopCommand::SendCall { stream, message } => {
@@ -125,6 +141,7 @@ impl World {
             PopCommand::ProvisionalCdr(cdr) => self.keep_provisional(region, *cdr),
             PopCommand::SettleCdr { call, is_exported } => self.settle(region, call, is_exported),
             PopCommand::Notice(_) | PopCommand::LookUpCaller(_) => {}
+            PopCommand::FloatingAddress(command) => self.move_address(region, command),
             PopCommand::Inherit(_) | PopCommand::Disinherit(_) => {
                 self.complaints.push("addresses were inherited; no POP has an heir".into());
             }
@@ -136,7 +153,7 @@ impl World {
         match transmit {
             MediaTransmit::Rtp { leg, dst, bytes } => {
                 if let Some(source) = node.address(leg, Socket::Rtp) {
-                    self.send_udp(source, dst, bytes);
+                    self.send_rtp(region, source, dst, bytes);
                 }
             }
             MediaTransmit::Rtcp { leg, dst, mux, bytes } => {

@@ -1,8 +1,11 @@
 //! Failover with carriers' own software as the trunk. Anna is at fra1, and Bert is a subscriber of the carrier at
 //! iad1. Each calls the other, iad1 is drained or killed, and Bert hangs up both calls.
 
+mod pair;
+
 use std::any::Any;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -43,7 +46,7 @@ fn long_kamailio_and_rtpengine_follow_a_drain_and_a_failover_over_tls_with_srtp(
 }
 
 async fn follows(software: Software, transport: Transport) -> Result<()> {
-    let mut stage = Stage::start(software, transport).await?;
+    let mut stage = Stage::start(software, transport, Pops::Single).await?;
 
     let calls = stage.call_both_ways(1).await?;
     stage.scene.mesh.meshctl_line("pops drain iad1 --wait-at-most 20s").await?;
@@ -68,6 +71,13 @@ enum Transport {
     Tls,
 }
 
+/// What the carrier is connected to.
+#[derive(Clone, Copy, PartialEq)]
+enum Pops {
+    Single,
+    Pair,
+}
+
 /// One end of a call.
 struct Party {
     number: String,
@@ -83,13 +93,16 @@ struct Stage {
     anna: Agent,
     bert: Agent,
     carrier: SocketAddr,
+    pops: Pops,
+    /// Of the carrier's SIP server.
+    log: PathBuf,
     _processes: Box<dyn Any>,
     scene: Scene,
 }
 
 impl Stage {
-    async fn start(software: Software, transport: Transport) -> Result<Self> {
-        let scene = start_mesh(transport).await?;
+    async fn start(software: Software, transport: Transport, pops: Pops) -> Result<Self> {
+        let scene = start_mesh(transport, pops).await?;
         let mesh = &scene.mesh;
         let site = mesh.site("iad1")?;
         let subscriber = SocketAddr::new(beside(site.carrier), SIP_PORT);
@@ -104,22 +117,28 @@ impl Stage {
             .with("pops", pop_addresses(mesh).join(","))
             .with("encryption", encryption)
             .with("profile", profile)
+            .with("reinvites", if pops == Pops::Pair { "refused" } else { "relayed" })
             .with("subscriber", subscriber);
         let dir = mesh.dir();
-        let processes: Box<dyn Any> = match software {
+        let (log, processes): (_, Box<dyn Any>) = match software {
             Software::Asterisk => {
-                Box::new(Pbx::start_as(dir, "carrier", site.carrier, values).await?)
+                let pbx = Pbx::start_as(dir, "carrier", site.carrier, values).await?;
+                (pbx.log().to_owned(), Box::new(pbx))
             }
-            Software::Kamailio => Box::new((
-                rtpengine::start(dir, site.carrier, 30_000..=30_999).await?,
-                Kamailio::start(dir, "media", site.carrier, values).await?,
-            )),
+            Software::Kamailio => {
+                let media = rtpengine::start(dir, site.carrier, 30_000..=30_999).await?;
+                let proxy = Kamailio::start(dir, "media", site.carrier, values).await?;
+                (proxy.log().to_owned(), Box::new((media, proxy)))
+            }
         };
-        provision(&scene, transport).await?;
+        provision(&scene, transport, pops).await?;
+        let start = |config| Agent::start(Config { wraps_soon: pops == Pops::Pair, ..config });
         Ok(Self {
-            anna: Agent::start(Config::beside(mesh.site("fra1")?, SIP_PORT))?,
-            bert: Agent::start(Config::new(subscriber))?,
+            anna: start(Config::beside(mesh.site("fra1")?, SIP_PORT))?,
+            bert: start(Config::new(subscriber))?,
             carrier: SocketAddr::new(site.carrier, SIP_PORT),
+            pops,
+            log,
             _processes: processes,
             scene,
         })
@@ -151,47 +170,58 @@ impl Stage {
     async fn talk_and_hang_up(&self, calls: &[Call; 2]) -> Result<()> {
         hear_each_other(calls).await?;
         self.bert.hang_up_all();
-
-        let mut reports = Vec::new();
-        eventually("the carrier's BYEs reach Anna", SOON, async || {
-            reports.extend(self.anna.reports()?);
-            Ok((reports.len() == calls.len()).then_some(()))
-        })
-        .await?;
-        for report in reports {
-            let is_hung_up = matches!(report.bye, Some(Bye::Received(_)));
-            ensure!(is_hung_up && report.end == End::Completed, "{:?}", report.end);
-        }
+        wait_for_byes(&self.anna, calls.len()).await?;
 
         let [outbound, inbound] = calls;
-        self.check_cdr(&outbound.bert.number, "callee_hung_up").await?;
-        self.check_cdr(&inbound.anna.number, "caller_hung_up").await
+        self.check_cdr(&outbound.bert.number, "fra1", "callee_hung_up").await?;
+        let pop = if self.pops == Pops::Pair { "iad1" } else { "fra1" };
+        self.check_cdr(&inbound.anna.number, pop, "caller_hung_up").await
     }
 
-    /// The call has one billable CDR, which the POP wrote that its leg moved to.
-    async fn check_cdr(&self, to: &str, cause: &str) -> Result<()> {
+    /// The call has one billable CDR, which the POP wrote that has the caller's leg now.
+    async fn check_cdr(&self, to: &str, pop: &str, cause: &str) -> Result<()> {
         let records = eventually("the CDR is written", SOON, async || {
-            let records = [self.scene.cdrs("fra1")?, self.scene.cdrs("iad1")?].concat();
+            let records = self.scene.mesh.sites().iter().map(|site| self.scene.cdrs(&site.id));
+            let records = records.collect::<Result<Vec<_>>>()?.concat();
             let is_billable = |record: &Value| record["to"] == to && record["role"] != "egress";
             Ok(Some(Vec::from_iter(records.into_iter().filter(is_billable)))
                 .filter(|r| !r.is_empty()))
         })
         .await?;
         let found = Vec::from_iter(records.iter().map(|r| [&r["pop"], &r["role"], &r["cause"]]));
-        ensure!(found == [["fra1", "local", cause]], "{records:?}");
+        let role = if self.pops == Pops::Pair { "ingress" } else { "local" };
+        ensure!(found == [[pop, role, cause]], "{records:?}");
         Ok(())
     }
+}
+
+async fn wait_for_byes(phone: &Agent, calls: usize) -> Result<()> {
+    let mut reports = Vec::new();
+    eventually("the BYEs arrive", SOON, async || {
+        reports.extend(phone.reports()?);
+        Ok((reports.len() == calls).then_some(()))
+    })
+    .await?;
+    for report in reports {
+        let is_hung_up = matches!(report.bye, Some(Bye::Received(_)));
+        ensure!(is_hung_up && report.end == End::Completed, "{:?}", report.end);
+    }
+    Ok(())
 }
 
 fn pop_addresses(mesh: &Mesh) -> Vec<String> {
     mesh.sites().iter().map(|site| site.sip.ip().to_string()).collect()
 }
 
-/// Two POPs. As the carriers' guide asks, each certificate has every name that the carrier dials.
-async fn start_mesh(transport: Transport) -> Result<Scene> {
+/// As the carriers' guide asks, each certificate has every name that the carrier dials.
+async fn start_mesh(transport: Transport, pops: Pops) -> Result<Scene> {
     let mut plan = Topology::three_regions(&bin_dir()?);
     plan.control.truncate(1);
     plan.pops.truncate(2);
+    if pops == Pops::Pair {
+        plan.pops.push(("iad2".into(), "us".into()));
+        plan.pairs.push(["iad1".into(), "iad2".into()]);
+    }
     plan.sip_tls = transport == Transport::Tls;
     let mesh = Mesh::prepare(&plan)?;
     let addresses = pop_addresses(&mesh);
@@ -201,19 +231,24 @@ async fn start_mesh(transport: Transport) -> Result<Scene> {
     Ok(Scene { mesh: mesh.bring_up().await?, revision: 0 })
 }
 
-async fn provision(scene: &Scene, transport: Transport) -> Result<()> {
+async fn provision(scene: &Scene, transport: Transport, pops: Pops) -> Result<()> {
     let mut revision = 0;
     for (pop, prefix) in [("fra1", "4930"), ("iad1", "1202")] {
         let host = scene.carrier(pop)?;
+        let is_paired = pop == "iad1" && pops == Pops::Pair;
+        let names = if is_paired { "iad1,iad2" } else { pop };
         // On loopback, the carrier's connections come from 127.0.0.1.
         let mut put = format!(
-            "trunks put carrier-{pop} --pop {pop} --accepts * --host {host} \
+            "trunks put carrier-{pop} --pop {names} --accepts * --host {host} \
              --set failover.first_response_ms=32000 --source {host}"
         );
         if pop == "iad1" && transport == Transport::Tls {
             let roots = scene.mesh.dir().join("sip-pki/ca.pem");
             put += ",127.0.0.1 --transport tls --srtp required";
             put += &format!(" --set tls.roots=@{}", roots.display());
+        }
+        if is_paired {
+            put += " --set failover.reinvite=false";
         }
         scene.mesh.meshctl_line(&put).await?;
         revision = scene.route(prefix, &[pop]).await?;

@@ -31,6 +31,7 @@ mod operation;
 pub(crate) mod page;
 mod parties;
 mod phone;
+mod reconnect;
 mod reports;
 mod review;
 mod screening;

@@ -9,6 +9,7 @@ mod hosts;
 mod image;
 mod manual;
 mod notifications;
+mod pairs;
 mod partition;
 mod server;
 mod tls;

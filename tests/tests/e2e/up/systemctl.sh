@@ -33,9 +33,12 @@ case $* in
     variables=$(value EnvironmentFile | sed 's/^-//')
     # shellcheck source=/dev/null
     [ ! -f "$variables" ] || { set -a && . "$variables"; }
-    # shellcheck disable=SC2046 # The command has several words.
-    env -C / setpriv --reuid="$(value User)" --regid="$(value Group)" --init-groups --inh-caps=+net_bind_service \
-      --ambient-caps=+net_bind_service $(value ExecStart) </dev/null >>"$state.log" 2>&1 &
+    for variable in $(value Environment); do export "${variable?}"; done
+    eval "set -- $(value ExecStart)"
+    caps=+net_bind_service
+    [ "$unit" != pop-floating-address ] || caps=$(value AmbientCapabilities | sed 's/CAP_/+/g' | tr ' A-Z' ,a-z)
+    env -C / setpriv --reuid="$(value User)" --regid="$(value Group)" --init-groups --inh-caps="$caps" \
+      --ambient-caps="$caps" "$@" </dev/null >>"$state.log" 2>&1 &
     pid=$!
     echo $pid >"$state.pid"
     (

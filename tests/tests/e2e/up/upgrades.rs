@@ -17,7 +17,7 @@ const BIN: &str = "/var/lib/user/bin";
 const PEBBLE_HOSTS_CACHE: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Gives programs a new file, as an installation does.
-fn install(dir: &str, programs: &str) -> String {
+pub(super) fn install(dir: &str, programs: &str) -> String {
     format!("cd {dir}; for name in {programs}; do ln $name new; rm $name; mv new $name; done")
 }
 

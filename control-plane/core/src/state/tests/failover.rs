@@ -129,6 +129,24 @@ fn only_moves_that_can_happen_need_a_test() {
 }
 
 #[test]
+fn a_pair_needs_one_test_whichever_is_active() {
+    let mut run = Run::with_carrier(FAILOVER_PROOFS);
+    let register = |run: &mut Run, id: &str, partner: &str| {
+        let pop = Pop { pop_id: id.into(), partner: partner.into(), ..Pop::default() };
+        run.succeed(Kind::RegisterPop(pop));
+    };
+    register(&mut run, "fra1", "iad1");
+    register(&mut run, "iad1", "fra1");
+    assert_eq!(run.proof(), "unproved out[sin1] in[sin1]");
+    run.change_carrier(|trunk| trunk.pop_ids.push("sin1".into()));
+    assert_eq!(run.proof(), "unproved out[fra1 sin1] in[sin1]");
+    run.test_move(OUTBOUND, "sin1", "fra1", true);
+    register(&mut run, "fra1", "iad1");
+    assert!(run.state.pop("fra1").unwrap().standby);
+    assert_eq!(run.proof(), "unproved out[sin1] in[sin1]");
+}
+
+#[test]
 fn a_proof_expires_with_the_hosts_or_the_settings() {
     let after = |change: fn(&mut Run)| {
         let mut run = Run::with_carrier(FAILOVER_PROOFS);

@@ -23,7 +23,7 @@ pub(super) fn result_of_ticket() -> String {
          WHEN t.result = 'abandoned' AND t.wait_ms <= {SHORT_ABANDON_MS} THEN 'short_abandoned' \
          WHEN t.result IN ('abandoned', 'timeout', 'full', 'left') THEN t.result \
          WHEN t.result = 'redirected' THEN 'left' WHEN t.result = 'error' THEN 'failed' ELSE 'lost' END \
-         FROM call AS own WHERE own.id = t.call_id AND own.is_outbound = 0 AND {STANDS_FOR_CALL}), '')"
+         FROM call AS own WHERE own.id = t.call_id AND own.is_outbound = 0 AND t.is_reconnection = 0 AND {STANDS_FOR_CALL}), '')"
     )
 }
 

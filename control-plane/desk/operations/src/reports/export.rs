@@ -75,6 +75,7 @@ fn columns(selection: &Selection) -> Vec<String> {
         columns
             .extend(names(Figures::LATER_COLUMNS).chain(of_calls.map(|it| format!("calls_{it}"))));
     }
+    columns.extend(names("reconnected"));
     columns
 }
 

@@ -17,7 +17,7 @@ pub(super) const IS_LOST: &str = "(t.result = 'lost' OR (t.kind = 'inbound' AND 
 #[derive(Deserialize)]
 pub(super) struct TicketSums {
     pub(super) key: String,
-    /// The result of an inbound ticket, or else `warm_transfer`, `outbound` or `outbound_unanswered`.
+    /// The result of an inbound ticket, or else `reconnected`, `warm_transfer`, `outbound` or `outbound_unanswered`.
     outcome: String,
     /// Empty if no incoming call counts with these tickets.
     call_result: String,
@@ -185,7 +185,7 @@ pub(super) struct Counts {
     left: i64,
     redirected: i64,
     errors: i64,
-    /// Tickets whose result is not known.
+    /// Tickets whose result is not known, and waits that a failure has ended without a reconnection.
     lost: i64,
     /// Tickets that met a closed queue. They are not offered.
     closed: i64,
@@ -205,6 +205,8 @@ pub(super) struct Counts {
     first_contacts: i64,
     /// Those that were not reopened, and after which the customer has not called or written within seven days.
     first_contacts_resolved: i64,
+    /// New calls in which an agent has answered the customer of a dropped call. They are in no other figure.
+    reconnected: i64,
 }
 
 #[derive(Default)]
@@ -276,6 +278,7 @@ impl Sums {
             // A transfer does not place a second call.
             "outbound" => return counts.outbound += sums.firsts,
             "outbound_unanswered" => return counts.outbound_unanswered += sums.firsts,
+            "reconnected" => return counts.reconnected += sums.tickets,
             "closed" => return counts.closed += sums.tickets,
             "warm_transfer" => {
                 counts.transfers += sums.transfers;

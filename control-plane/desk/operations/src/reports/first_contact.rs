@@ -32,7 +32,8 @@ fn has_contact(after: &str, before: &str, call_condition: &str) -> String {
         "EXISTS (SELECT 1 FROM contact AS p JOIN contact AS member ON member.id = COALESCE(p.merged_into, p.id) \
          OR member.merged_into = COALESCE(p.merged_into, p.id) WHERE p.id = own.contact_id AND (\
          EXISTS (SELECT 1 FROM call AS other WHERE other.contact_id = member.id AND other.is_outbound = 0 \
-         AND other.started_at > {after} AND other.started_at < {before} {call_condition}) \
+         AND other.started_at > {after} AND other.started_at < {before} {call_condition} \
+         AND NOT EXISTS (SELECT 1 FROM call AS dropped WHERE dropped.continued_by = other.id)) \
          OR EXISTS (SELECT 1 FROM conversation AS other WHERE other.contact_id = member.id \
          AND other.created_at > {after} AND other.created_at < {before} AND {})))",
         is_written_by_customer("other")

@@ -115,7 +115,7 @@ struct Selection {
     label: Option<String>,
     /// For lists of tickets only, such as `abandoned`. Those with `closed` are listed only if it is given.
     /// `lost` includes the results that desk does not know. `resolved` lists the conversations resolved in the period.
-    /// `short_abandoned` and `long_abandoned` divide `abandoned`. `answered` leaves out `warm_transfer`.
+    /// `short_abandoned` and `long_abandoned` divide `abandoned`. `answered` leaves out `warm_transfer` and `reconnected`.
     /// `after_transfer` lists the answers of calls that a colleague had answered first.
     result: Option<String>,
     /// For lists of tickets only: each incoming call with this result once, or with any for `all`.
@@ -189,11 +189,15 @@ impl Selection {
     fn stored_result(&self) -> (Option<&str>, Option<String>) {
         match self.result.as_deref() {
             Some("lost") => (None, Some(IS_LOST.to_owned())),
-            Some("answered") => (Some("answered"), Some(format!("{IS_WARM_TRANSFER} = 0"))),
-            Some("warm_transfer") => (Some("answered"), Some(format!("{IS_WARM_TRANSFER} = 1"))),
-            Some("after_transfer") => {
-                (Some("answered"), Some(format!("{} = ''", calls::result_of_ticket())))
+            Some("answered") => {
+                (Some("answered"), Some(format!("{IS_WARM_TRANSFER} + t.is_reconnection = 0")))
             }
+            Some("reconnected") => (Some("answered"), Some("t.is_reconnection = 1".to_owned())),
+            Some("warm_transfer") => (Some("answered"), Some(format!("{IS_WARM_TRANSFER} = 1"))),
+            Some("after_transfer") => (
+                Some("answered"),
+                Some(format!("t.is_reconnection = 0 AND {} = ''", calls::result_of_ticket())),
+            ),
             Some("short_abandoned") => {
                 (Some("abandoned"), Some(format!("t.wait_ms <= {SHORT_ABANDON_MS}")))
             }
@@ -242,7 +246,9 @@ impl Selection {
         if !has_tickets {
             let is_of_tickets = matches!(
                 self.result.as_deref(),
-                Some("lost" | "warm_transfer" | "after_transfer" | "short_abandoned")
+                Some(
+                    "lost" | "reconnected" | "warm_transfer" | "after_transfer" | "short_abandoned"
+                )
             );
             if is_of_tickets || self.direction == Some(Direction::Outbound) {
                 sql += " AND 0 = 1";

@@ -70,11 +70,12 @@ fn sum_tickets(group: Group, condition: &str, is_cached: bool) -> String {
     });
     let (mode, test) = if is_cached { ("", "NOT") } else { ("MATERIALIZED", "") };
     // A campaign's call has a ticket of the kind `inbound` only once the customer has answered.
-    let outcome = "CASE WHEN is_outbound = 0 AND is_warm_transfer = 1 THEN 'warm_transfer' \
+    let outcome = "CASE WHEN is_reconnection = 1 THEN 'reconnected' \
+        WHEN is_outbound = 0 AND is_warm_transfer = 1 THEN 'warm_transfer' \
         WHEN kind = 'inbound' AND is_outbound = 0 THEN result \
         WHEN kind = 'inbound' OR result = 'answered' THEN 'outbound' ELSE 'outbound_unanswered' END";
     format!(
-        "WITH selected AS {mode} (SELECT {} AS key, t.kind, t.result, t.ended_by, t.target_s, t.wait_ms, t.talk_ms, t.hold_ms, {} \
+        "WITH selected AS {mode} (SELECT {} AS key, t.kind, t.result, t.ended_by, t.target_s, t.wait_ms, t.talk_ms, t.hold_ms, t.is_reconnection, {} \
          FROM ticket AS t WHERE {condition} AND t.kind <> 'consultation' AND NOT {IS_UNDIALLED} AND {test} {IS_UNCACHED}) \
          SELECT key, {outcome} AS outcome, call_result, COUNT(*) AS tickets, CAST(SUM(is_first) AS BIGINT) AS firsts, \
          COUNT(*) FILTER (WHERE ended_by = 'transfer') AS transfers, \

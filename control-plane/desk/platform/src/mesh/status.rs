@@ -10,6 +10,7 @@ use mesh_host::diagnosis::facts::DeskStatus;
 use crate::Desk;
 use crate::health::find_database_problem;
 use crate::http::limits::trust;
+use crate::settings::{Section as _, Settings};
 use crate::store::Db;
 
 const CHANNEL_ERRORS: &str = "channel_errors";
@@ -34,7 +35,9 @@ pub(super) async fn get(desk: &Desk, request: Request) -> Result<Response> {
         ..DeskStatus::default()
     };
     if status.database_error.is_none() {
-        status.channel_errors = load_channel_errors(&mut desk.store.read().await?).await?;
+        let mut db = desk.store.read().await?;
+        status.channel_errors = load_channel_errors(&mut db).await?;
+        status.reconnects = Settings::load(&mut db).await?.reconnect_dropped_calls;
     }
     Ok(mesh_web::request::json(&status))
 }

@@ -1,5 +1,7 @@
 //! What happens to calls and tickets. The mesh may report one thing several times, but these come once.
 
+use desk_platform::Timestamp;
+use proto::centre::events::Ticket;
 use serde::Serialize;
 
 use crate::ids::{CallId, ContactId};
@@ -26,6 +28,15 @@ pub struct TicketEnded {
     pub queue: String,
     pub result: Option<String>,
     pub agent: Option<String>,
+}
+
+/// A failure of the mesh has ended a call in which the customer waited or talked. It follows [`TicketEnded`].
+pub struct CallDropped {
+    pub call_id: CallId,
+    pub ticket: Ticket,
+    /// The subject of the token of the agent who had answered.
+    pub agent: Option<String>,
+    pub at: Timestamp,
 }
 
 /// Its call has ended, and its own end was not reported.

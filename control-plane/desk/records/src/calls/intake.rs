@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use super::events::{CallTicketReported, RecordingStored, TicketEnded};
+use super::events::{CallDropped, CallTicketReported, RecordingStored, TicketEnded};
 use super::{CallReport, Source, bound_ms, reporters, store_call, test_calls, wrap_up};
 use crate::ids::{CallId, ContactId};
 use crate::recordings;
@@ -190,6 +190,7 @@ async fn store_ticket(
     end: TicketEnd,
 ) -> Result<()> {
     let wait_ms = own_wait_ms(&ticket, &end);
+    let dropped = read_drop(&ticket, &end);
     let events::Ticket { ticket: id, queue, .. } = ticket;
     db.lock(&id).await?;
     let call_id = ticket.call.call_id.as_deref().map(CallId::from);
@@ -218,8 +219,23 @@ async fn store_ticket(
     if db.run(sql, values).await? > 0 && result.is_some() {
         store_failed_offers(db, &id, call_id.is_some(), &end.offers).await?;
         publish(desk, db, TicketEnded { ticket: id, call_id, queue, result, agent }).await?;
+        if let Some(dropped) = dropped {
+            let sql = "UPDATE call SET lost_by = $2 WHERE id = $1";
+            db.run(sql, args![&dropped.call_id, &end.lost_by]).await?;
+            publish(desk, db, dropped).await?;
+        }
     }
     Ok(())
+}
+
+fn read_drop(ticket: &events::Ticket, end: &TicketEnd) -> Option<CallDropped> {
+    end.lost_by.as_ref()?;
+    Some(CallDropped {
+        call_id: ticket.call.call_id.as_deref()?.into(),
+        ticket: ticket.clone(),
+        agent: end.agent.clone(),
+        at: timestamp(end.ended_at?.0),
+    })
 }
 
 /// After a failed transfer, the mesh's `wait_ms` includes the waits of the earlier tickets.

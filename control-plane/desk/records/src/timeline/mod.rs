@@ -55,6 +55,12 @@ pub struct Call {
     screening_reasons: Option<String>,
     /// The caller's answer to the survey, from 1 to 5.
     score: Option<i64>,
+    /// The failure of the mesh that has dropped it: `pop_lost` or `pop_stopped`.
+    lost_by: Option<String>,
+    /// The new call in which the customer came back after that.
+    continued_by: Option<CallId>,
+    /// The dropped call that this one continues.
+    continues: Option<CallId>,
     #[serde(skip_deserializing)]
     tickets: Vec<Ticket>,
     #[serde(skip_deserializing)]
@@ -171,7 +177,9 @@ pub fn result_of_call(call: &str) -> String {
 
 fn select_calls() -> String {
     format!(
-        "SELECT call.*, survey.score, {} AS result FROM call LEFT JOIN survey ON survey.id = call.id",
+        "SELECT call.*, survey.score, {} AS result, \
+         (SELECT MAX(dropped.id) FROM call AS dropped WHERE dropped.continued_by = call.id) AS continues \
+         FROM call LEFT JOIN survey ON survey.id = call.id",
         result_of_call("call")
     )
 }

@@ -2,6 +2,7 @@
 //! original time, so that it keeps its place. Each attempt is a ticket of its own.
 
 mod data;
+pub mod reconnect;
 mod refusals;
 pub mod schedule;
 pub mod submission;
@@ -53,6 +54,7 @@ pub fn register(app: &mut App) {
     app.on::<NumbersRefused>(refusals::handle_import);
     app.task(|desk| Box::pin(desk_platform::mesh::submission::run::<submission::Callbacks>(desk)));
     app.periodic("call-backs", REVIEW_INTERVAL, |desk| Box::pin(schedule::review(desk, now())));
+    reconnect::register(app);
     personal_data::declare(app, data::Requests);
     let fix = "see the logs of desk and of the application nodes, and staff the queue";
     app.check("call-backs", Level::Warning, fix, |desk| Box::pin(check(desk)));
@@ -181,7 +183,8 @@ async fn finish_congested(
 pub async fn check(desk: &Desk) -> Result<String> {
     let sql = "SELECT COUNT(due_at), COUNT(CASE WHEN due_at < $1 AND is_held = 0 THEN 1 END), \
                COUNT(CASE WHEN result NOT IN ('busy', 'no_answer', 'canceled', 'unknown') AND entered_at > $1 THEN 1 END), \
-               COUNT(CASE WHEN result = 'expired' AND review_at > $1 THEN 1 END) FROM callback";
+               COUNT(CASE WHEN result = 'expired' AND review_at > $1 THEN 1 END) FROM callback \
+               WHERE dropped_call IS NULL";
     let counts = desk.store.one(sql, args![now() - DAY]).await?;
     let (waiting, overdue, failed, expired): (i64, i64, i64, i64) = counts.unwrap_or_default();
     ensure!(

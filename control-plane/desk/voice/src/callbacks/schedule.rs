@@ -33,7 +33,7 @@ enum Verdict {
 }
 
 pub async fn review(desk: &Desk, now: Timestamp) -> Result<()> {
-    let sql = "SELECT id FROM callback WHERE due_at IS NOT NULL LIMIT 1";
+    let sql = "SELECT id FROM callback WHERE due_at IS NOT NULL AND dropped_call IS NULL LIMIT 1";
     if !desk.store.exists(sql, args![]).await? {
         return Ok(());
     }
@@ -44,11 +44,13 @@ pub async fn review(desk: &Desk, now: Timestamp) -> Result<()> {
     (0..expired).for_each(|_| telemetry::count_callback("expired"));
     let closed = list_closed_queues(desk, &settings).await;
     for queue in closed.iter().flatten() {
-        let sql = "UPDATE callback SET review_at = $2 WHERE queue = $1 AND due_at IS NOT NULL AND is_held = 0";
+        let sql = "UPDATE callback SET review_at = $2 WHERE queue = $1 AND due_at IS NOT NULL AND is_held = 0 \
+                   AND dropped_call IS NULL";
         desk.store.run(sql, args![queue, now]).await?;
     }
     let sql = "SELECT id, contact_id, queue, request, COALESCE(requested_at, entered_at) AS requested_at, is_held \
-               FROM callback WHERE due_at IS NOT NULL AND is_taken = 0 AND COALESCE(review_at, 0) <= $1";
+               FROM callback WHERE due_at IS NOT NULL AND is_taken = 0 AND COALESCE(review_at, 0) <= $1 \
+               AND dropped_call IS NULL";
     let mut verdicts = Vec::new();
     for row in desk.store.all::<Row>(sql, args![now]).await? {
         // Without the router's answer, a hold stays.

@@ -18,7 +18,8 @@ impl Tickets for Callbacks {
     const NAME: &str = "callback";
 
     async fn list(desk: &Desk) -> Result<Vec<Listed>> {
-        let sql = "SELECT id || '.' || attempt AS ticket FROM callback WHERE due_at <= $1 AND is_held = 0 ORDER BY entered_at, id";
+        let sql = "SELECT id || '.' || attempt AS ticket FROM callback WHERE due_at <= $1 AND is_held = 0 \
+                   AND dropped_call IS NULL ORDER BY entered_at, id";
         desk.store.all(sql, args![now()]).await
     }
 
@@ -31,18 +32,9 @@ impl Tickets for Callbacks {
     /// Returns `None` for a call-back that was just erased, whose review is overdue, or whose key this instance lacks.
     async fn describe(desk: &Desk, ticket: &str) -> Result<Option<Put>> {
         let (id, _) = read_ticket(ticket);
-        let mut db = desk.store.read().await?;
-        let sql = "SELECT contact_id, queue, request FROM callback WHERE id = $1 AND (review_at > $2 OR is_taken = 1)";
-        let row: Option<(ContactId, String, String)> =
-            db.one(sql, args![id, now() - MINUTE]).await?;
-        let Some((contact, queue, sealed)) = row else { return Ok(None) };
-        let contact = Contact::find(&mut db, &contact).await?;
-        let Some(key) = contact.and_then(|contact| contact.key(&desk.keys).ok()) else {
-            return Ok(None);
-        };
-        let CallbackRequest { to, from, task, .. } = key.open(id, &sealed)?;
-        let dial = Some(Dial { to, from: Some(from) });
-        Ok(Some(Put { queue, channel: VOICE.to_owned(), task, dial, ..Put::default() }))
+        let sql = "SELECT id FROM callback WHERE id = $1 AND (review_at > $2 OR is_taken = 1)";
+        let is_reviewed = desk.store.exists(sql, args![id, now() - MINUTE]).await?;
+        if is_reviewed { describe_request(desk, id).await } else { Ok(None) }
     }
 
     async fn handle_state(desk: &Desk, update: &TicketUpdate) -> Result<Next> {
@@ -66,6 +58,20 @@ impl Tickets for Callbacks {
         finish(desk, id, attempt, code).await?;
         Ok(Next::Keep)
     }
+}
+
+pub(super) async fn describe_request(desk: &Desk, id: &str) -> Result<Option<Put>> {
+    let mut db = desk.store.read().await?;
+    let sql = "SELECT contact_id, queue, request FROM callback WHERE id = $1";
+    let row: Option<(ContactId, String, String)> = db.one(sql, args![id]).await?;
+    let Some((contact, queue, sealed)) = row else { return Ok(None) };
+    let contact = Contact::find(&mut db, &contact).await?;
+    let Some(key) = contact.and_then(|contact| contact.key(&desk.keys).ok()) else {
+        return Ok(None);
+    };
+    let CallbackRequest { to, from, task, .. } = key.open(id, &sealed)?;
+    let dial = Some(Dial { to, from: Some(from) });
+    Ok(Some(Put { queue, channel: VOICE.to_owned(), task, dial, ..Put::default() }))
 }
 
 /// Reads first, because every waiting ticket is reported after each change of router.

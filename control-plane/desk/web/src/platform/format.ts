@@ -140,6 +140,7 @@ export function resultName(result: string | null): string {
     closed: t("Queue closed"),
     full: t("Queue full"),
     callback: t("Asked for a call-back"),
+    dropped: t("Dropped by a failure"),
     busy: t("Busy"),
     no_answer: t("No answer"),
     canceled: t("Canceled"),

@@ -11,6 +11,8 @@ use super::keys::Key;
 /// The address in this node's entry of `[[members]]`. A node that has joined has no such entry.
 pub(super) const OWN_MEMBER: &str = "members.address";
 
+const PARTNER_HEADER: &str = "# `meshctl up` copies this file from pop-node.toml, except for [overlay], [admin] and [tls].\n";
+
 pub(crate) struct Update {
     pub(crate) text: String,
     /// Such as `media.address = "10.0.0.6"`.
@@ -87,6 +89,23 @@ pub(crate) fn for_member(first: &str, id: &str) -> Result<String> {
     let (table, name) = locate(&mut document, "pop.id").context("[pop] is no table")?;
     set(table, name, Some(id.into()))?;
     Ok(document.to_string())
+}
+
+/// Returns the first POP's file with the identity of its partner on the same host, and that one's place in the mesh.
+/// A partner that differed in anything else would treat the calls differently after a move.
+pub(crate) fn for_partner(first: &str, own: &str) -> Result<String> {
+    let [mut file, own]: [toml::Table; 2] = [first.parse()?, own.parse()?];
+    file.retain(|table, _| !["apps", "bgp"].contains(&table));
+    let keep = |table: &mut toml::Table, own: &toml::Table, names: &[&str]| {
+        table.retain(|name, _| !names.contains(&name));
+        table.extend(own.clone().into_iter().filter(|(name, _)| names.contains(&name.as_str())));
+    };
+    keep(&mut file, &own, &["overlay", "admin", "tls"]);
+    let pop = file.get_mut("pop").and_then(Value::as_table_mut);
+    let both = pop.zip(own.get("pop").and_then(Value::as_table));
+    let (pop, own) = both.context("[pop] is no table")?;
+    keep(pop, own, &["id", "partner", "data_dir", "web_url"]);
+    Ok(format!("{PARTNER_HEADER}{file}"))
 }
 
 /// Returns the desk.toml of a new installation with the strict keys that nodes before 0.5.0 cannot serve. They are
@@ -176,6 +195,39 @@ mod tests {
             "[pop]\nid = 'a'\nheir = 'b'\nresidency = true\n[apps]\n[[outbox]]\nurl = 'u'\n";
         let expected = "[pop]\nid = \"a-2\"\nresidency = true\n[[outbox]]\nurl = 'u'\n";
         assert_eq!(for_member(first, "a-2").unwrap(), expected);
+    }
+
+    #[test]
+    fn a_partner_has_the_first_pops_listeners_and_edits_but_its_own_place_in_the_mesh() {
+        let mut host = Host::example();
+        host.settings.partner = true;
+        let first = written(&host, Role::Pop).replace("\"ws:", "\"udp:10.0.0.5:5070\", \"ws:");
+        let own = written(&host, Role::PARTNER);
+        let text = for_partner(&first, &own).unwrap();
+        assert_eq!(for_partner(&first, &text).unwrap(), text);
+        let [first, partner] = [first, text].map(|text| text.parse::<toml::Table>().unwrap());
+        for table in ["sip", "phones", "media"] {
+            assert_eq!(first[table], partner[table]);
+        }
+        assert!(!partner.contains_key("apps") && partner["pop"].get("web_url").is_none());
+        assert_eq!(first["pop"]["partner"].as_str(), Some("host1-2"));
+        assert_eq!(partner["pop"]["partner"].as_str(), Some("host1"));
+        assert_eq!(partner["pop"]["site"].as_str(), Some("host1"));
+        assert_eq!(partner["overlay"]["advertise"].as_str(), Some("203.0.113.5:4602"));
+    }
+
+    #[test]
+    fn only_calls_move_to_a_floating_address_and_they_move_back() {
+        let old = Host::example();
+        let mut new = old.clone();
+        let floating = crate::config::Floating::parse("aws:203.0.113.50").unwrap();
+        let local = Some([10, 0, 0, 50].into());
+        new.settings.floating = Some(crate::config::Floating { local, ..floating });
+        let text = change(&written(&old, Role::Pop), Role::Pop, &old, &new).text;
+        for part in ["udp:10.0.0.50:5060", "advertise = \"203.0.113.50\"", "203.0.113.5:4433"] {
+            assert!(text.contains(part), "{text}");
+        }
+        assert_eq!(change(&text, Role::Pop, &new, &old).text, written(&old, Role::Pop));
     }
 
     fn written(host: &Host, role: Role) -> String {

@@ -79,7 +79,8 @@ impl Host {
             let pem = pki::issue_text(&layout.home(Role::Signer), &identity, days);
             let pem = pem.ok().with_context(|| {
                 let file = files.cert.display();
-                let flags = self.settings.members.map(|count| format!(" --members {count}"));
+                let members = self.settings.members.map(|count| format!(" --members {count}"));
+                let flags = self.settings.partner.then(|| " --partner local".into()).or(members);
                 format!(
                     "{file} is missing or has expired, and this host has no CA key: join it again, \
                      with `meshctl hosts add {}{}`",

@@ -52,8 +52,8 @@ impl Host {
             Some(Role::Control) => self.control_keys(),
             Some(Role::Pop) if !self.settings.has_centre() => {
                 // The listeners for phones are the operator's, and only follow the address.
-                let phones =
-                    Key::new("phones.listen", "").when(false).with_address(self.settings.address);
+                let local = self.settings.call_addresses().local;
+                let phones = Key::new("phones.listen", "").when(false).with_address(local);
                 self.carrier_keys(Role::Pop).into_iter().chain([phones]).collect()
             }
             Some(Role::Gateway) if !self.settings.has_centre() => {
@@ -63,6 +63,8 @@ impl Host {
             Some(Role::Pop) => {
                 [self.carrier_keys(Role::Pop), self.app_keys()].into_iter().flatten().collect()
             }
+            // The rest of its file follows the first POP's.
+            Some(role) if self.settings.is_partner(role) => self.mesh_keys(role),
             Some(member @ Role::Member(_)) => self.carrier_keys(member),
             Some(Role::Gateway) => self.gateway_keys(),
             Some(Role::Proxy) => self.proxy_keys(),
@@ -137,19 +139,18 @@ impl Host {
         keys
     }
 
-    /// The keys that every POP has.
+    /// The keys of a POP with its own addresses for calls.
     fn carrier_keys(&self, role: Role) -> Vec<Key> {
-        let at = self.settings.addresses();
+        let at = self.settings.call_addresses();
         let public = |path| {
             let ip = at.advertised();
             Key::new(path, ip.to_string()).with_address(ip).when(at.public.is_some())
         };
-        let [sip, tls, overlay, admin] = match role {
-            Role::Pop => [Port::Sip, Port::SipTls, Port::Overlay, Port::PopAdmin],
-            _ => [Port::MemberSip, Port::MemberSipTls, Port::MemberOverlay, Port::MemberAdmin],
+        let ports = match role {
+            Role::Pop => [Port::Sip, Port::SipTls],
+            _ => [Port::MemberSip, Port::MemberSipTls],
         };
-        let advertised = self.advertised(overlay).ip();
-        let [sip, tls, overlay] = [sip, tls, overlay].map(|port| self.listen_as(role, port));
+        let [sip, tls] = ports.map(|port| self.listen_as(role, port));
         let has_tls = self.settings.has_sip_tls();
         let mut listen = vec![format!("udp:{sip}"), format!("tcp:{sip}")];
         listen.extend(has_tls.then(|| format!("tls:{tls}")));
@@ -168,6 +169,22 @@ impl Host {
             public("media.advertise"),
             Key::new("media.ports", format!("{first}-{last}")).when(is_system),
             Key::new("media.shared_port", i64::from(first)).when(!is_system),
+        ];
+        keys.extend(self.mesh_keys(role));
+        keys
+    }
+
+    /// The keys in which the POPs of a pair differ.
+    fn mesh_keys(&self, role: Role) -> Vec<Key> {
+        let [overlay, admin] = match role {
+            Role::Pop => [Port::Overlay, Port::PopAdmin],
+            _ => [Port::MemberOverlay, Port::MemberAdmin],
+        };
+        let advertised = self.advertised(overlay).ip();
+        let overlay = self.listen_as(role, overlay);
+        let partner = self.settings.partner_of(role);
+        let mut keys = vec![
+            Key::new("pop.partner", partner.clone().unwrap_or_default()).when(partner.is_some()),
             Key::new("overlay.listen", overlay.to_string()).with_address(overlay.ip()),
             Key::new("overlay.advertise", SocketAddr::new(advertised, overlay.port()).to_string())
                 .with_address(advertised)
@@ -186,7 +203,7 @@ impl Host {
             Key::new("pop.web_url", url.clone()),
             // The operator may add listeners for desk phones, on the host's address.
             Key::new("phones.listen", vec![format!("ws:{}", self.listen(Port::Websocket))])
-                .with_address(self.settings.addresses().local),
+                .with_address(self.settings.call_addresses().local),
             Key::new("phones.behind_proxy", true),
             self.listen_key("apps.listen", Port::AppsOverlay),
             self.advertise_key("apps.advertise", Port::AppsOverlay).when(is_behind_nat),

@@ -7,6 +7,7 @@ pub(crate) mod document;
 pub(crate) mod identities;
 mod keys;
 mod layout;
+mod pair;
 mod ports;
 mod role;
 mod service;
@@ -18,7 +19,7 @@ pub(crate) use ports::{Listener, Port, Protocol};
 pub use role::Role;
 pub(crate) use service::{Config, named_paths};
 pub use settings::Settings;
-pub(crate) use settings::{Certificate, DailyBackup, Detected, LETS_ENCRYPT};
+pub(crate) use settings::{Certificate, DailyBackup, Detected, Floating, LETS_ENCRYPT};
 pub(crate) use state::State;
 
 /// The name in the certificate of root's `meshctl`.

@@ -115,7 +115,7 @@ impl Host {
         let [first, further] =
             if self.layout.is_system() { [MEDIA_PORTS, MEMBER_MEDIA_PORTS] } else { [2, 2] };
         let (offset, count) = match role {
-            Role::Member(_) => (first + further * offset(role), further),
+            Role::Member(_) if !self.settings.partner => (first + further * offset(role), further),
             _ => (0, first),
         };
         let start = self.port(Port::Media).saturating_add(offset);
@@ -138,9 +138,8 @@ impl Host {
     pub(crate) fn listen(&self, port: Port) -> SocketAddr {
         let ip = match port {
             Port::Web | Port::Http => self.web_ip(),
-            Port::Sip | Port::SipTls | Port::Media | Port::MemberSip | Port::MemberSipTls => {
-                self.settings.address
-            }
+            Port::Sip | Port::SipTls | Port::Media => self.settings.call_addresses().local,
+            Port::MemberSip | Port::MemberSipTls => self.settings.address,
             Port::Control
             | Port::Join
             | Port::Overlay
@@ -158,7 +157,9 @@ impl Host {
     /// Where other hosts reach that listener.
     pub(crate) fn advertised(&self, port: Port) -> SocketAddr {
         let mut address = self.listen(port);
-        if matches!(port, Port::Sip | Port::Media) || !address.ip().is_loopback() {
+        if matches!(port, Port::Sip | Port::Media) {
+            address.set_ip(self.settings.call_addresses().advertised());
+        } else if !address.ip().is_loopback() {
             address.set_ip(self.settings.addresses().advertised());
         }
         address
@@ -188,6 +189,7 @@ impl Host {
             (Port::Http, Certificate::Acme { .. }) => true,
             // Port 80 stays free for the client that renews one's own certificate.
             (Port::Http, _) => self.settings.ports.contains_key(&port),
+            (Port::MemberSip | Port::MemberSipTls, _) if self.settings.partner => false,
             (Port::SipTls | Port::MemberSipTls, _) => self.settings.has_sip_tls(),
             (Port::Join, _) => self.has(Role::Signer),
             _ => true,

@@ -52,6 +52,11 @@ pub struct Settings {
     pub(crate) site: Option<String>,
     /// The number of POP processes, from 1, the default, to 8. Flag: `--members`.
     pub(crate) members: Option<u8>,
+    // 0.4.0 refuses a backup or a host file that has the key.
+    /// Whether a second POP on this host [keeps the calls](/manual/hosts/#keep-calls-on-a-single-server) of the
+    /// first. Flag: `--partner`, `--partner=false`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) partner: bool,
     /// The id of the control node.
     pub node_id: u64,
     /// The [services](/manual/host-settings/#services) that `up` configures and starts. It does not stop one
@@ -78,6 +83,22 @@ pub struct Settings {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) ports: BTreeMap<Port, u16>,
     pub backup: Option<DailyBackup>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) floating: Option<Floating>,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Floating {
+    /// The host with which this one [shares a floating address](/manual/hosts/#share-a-floating-address).
+    /// `hosts add --partner` writes this table, and `up --partner=false` removes it.
+    pub(crate) partner: String,
+    /// The address at which carriers reach the pair, on a LAN with its prefix length.
+    pub(crate) address: String,
+    /// What moves the address: `lan`, `aws`, `hetzner` or the absolute path of your own program.
+    pub(crate) command: String,
+    /// This host's private address for calls, if NAT translates the floating one. Flag: `--floating-local`.
+    pub(crate) local: Option<IpAddr>,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -184,6 +205,7 @@ impl Settings {
             region: "home".into(),
             site: None,
             members: None,
+            partner: false,
             node_id: 1,
             roles: [Role::Signer, Role::Control, Role::Pop].into(),
             endpoints: Vec::new(),
@@ -193,6 +215,7 @@ impl Settings {
             certificate: Certificate::None,
             ports: BTreeMap::new(),
             backup: None,
+            floating: None,
         }
     }
 
@@ -228,8 +251,10 @@ impl Settings {
         self.site.as_deref().or_else(|| self.further_members().next().map(|_| self.id.as_str()))
     }
 
+    /// Includes a partner on this host, which has the unit, the id and the mesh's ports of the second member.
     pub(crate) fn further_members(&self) -> impl Iterator<Item = Role> + use<> {
-        let count = self.members.filter(|_| self.roles.contains(&Role::Pop));
+        let count = if self.partner { Some(2) } else { self.members };
+        let count = count.filter(|_| self.roles.contains(&Role::Pop));
         (2..=count.unwrap_or(1)).map(Role::Member)
     }
 

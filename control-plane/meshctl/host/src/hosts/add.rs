@@ -20,6 +20,7 @@ use proto::control::CreateTokenRequest;
 
 use super::file::{DeskFiles, HostFile};
 use super::inventory::{Entry, Inventory};
+use super::partner::Partner;
 use crate::config::{Certificate, Detected, Host, Layout, Port, Role, Settings};
 use crate::probe::{self, Target};
 use crate::up::storage::DeskConfig;
@@ -48,6 +49,13 @@ pub struct Add {
     public: Option<IpAddr>,
     #[command(flatten)]
     site: up::flags::SiteFlags,
+    /// Share a floating address with this host, whose POP restarts: lan:IP/PREFIX, aws:IP, hetzner:IP or
+    /// /PROGRAM:IP. Or `local`, for a standby POP on the new host
+    #[arg(long, value_name = "HOW", value_parser = Partner::parse)]
+    partner: Option<Partner>,
+    /// This host's private address for the floating one, if NAT translates that
+    #[arg(long, value_name = "IP", value_parser = public_address, requires = "partner")]
+    floating_local: Option<IpAddr>,
     /// Also run desk there, which needs `meshctl up --database` and `--files` first
     #[arg(long)]
     desk: bool,
@@ -86,6 +94,9 @@ pub async fn run(args: &Add, printer: &Printer) -> Result<()> {
     }
 
     let mut settings = run.host.settings.clone();
+    if let Some(partner) = &args.partner {
+        partner.apply(&mut settings, &mut new, args.floating_local, &inventory)?;
+    }
     settings.signers = signers;
     if new.roles.contains(&Role::Signer) {
         settings.signers.push(SocketAddr::new(public, JOIN_PORT).to_string());
@@ -228,6 +239,8 @@ impl Add {
             // Without flags, a host that has joined keeps its own.
             site: None,
             members: None,
+            partner: false,
+            floating: None,
             ..own.settings.clone()
         };
         settings.detected.extend(settings.public.is_none().then_some(Detected::Public));
@@ -421,13 +434,19 @@ fn advise(file: &HostFile, inventory: &Inventory, carriers: &[String]) -> Vec<St
     let HostFile { settings: settings @ Settings { id, roles, .. }, public, .. } = file;
     let name = settings.name();
     let mut advice = Vec::new();
-    if !settings.has_centre() && inventory.find(id).is_none() {
+    if let Some(floating) = &settings.floating {
+        advice.push(format!(
+            "{id} is the standby of {}. Ask your carrier to send calls to {}, and to accept calls and \
+             audio from it. Neither host takes calls at its own address.",
+            floating.partner,
+            settings.call_addresses().advertised()
+        ));
+    } else if !settings.has_centre() && inventory.find(id).is_none() {
         advice.push(format!(
             "It carries calls only for the trunks that have it. For each, ask the carrier to accept {public}, and run:\n  \
              meshctl trunks set TRUNK pops+={id}"
         ));
-    }
-    if !carriers.is_empty() {
+    } else if !carriers.is_empty() {
         advice.push(format!(
             "Ask your carrier to accept calls and audio from {public}, and to send calls there when \
              the other addresses fail. Then test it:{}",

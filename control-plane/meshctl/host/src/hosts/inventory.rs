@@ -26,6 +26,9 @@ pub(super) struct Entry {
     /// Its lease has not run out, as just after a restore, but no heartbeat arrives.
     #[serde(rename = "silent")]
     pub(super) is_silent: bool,
+    /// Its POP is the standby of a pair with another host.
+    #[serde(rename = "standby")]
+    pub(super) is_standby: bool,
     pub(super) url: String,
     pub(super) control: Option<ControlNode>,
     pub(super) site: Option<String>,
@@ -76,6 +79,7 @@ impl Inventory {
                 overlays: overlays.collect(),
                 is_alive: entry.alive,
                 is_silent: entry.alive && entry.silent_ms.is_none_or(|ms| ms > REPORT_AGE_MAX_MS),
+                is_standby: pop.standby && members.iter().all(|member| member.standby),
                 is_expired: pop.expired && members.iter().all(|member| member.expired),
                 site: Some(pop.site).filter(|site| !site.is_empty()),
                 members: members.iter().map(|member| member.pop_id.clone()).collect(),

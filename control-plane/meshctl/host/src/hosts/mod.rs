@@ -7,6 +7,7 @@ pub mod add;
 pub(crate) mod file;
 mod inventory;
 pub(crate) mod named_file;
+pub(crate) mod partner;
 mod remove;
 
 pub use add::run as add;
@@ -48,6 +49,7 @@ async fn list(mesh: &Mesh, printer: &Printer) -> Result<()> {
             format!("{} {}", if node.is_voter { "voter" } else { "learner" }, node.node_id)
         });
         let state = match (host.is_alive, host.is_silent) {
+            (true, false) if host.is_standby => "standby",
             (true, false) => "up",
             (true, true) => "silent",
             (false, _) => "lost",

@@ -23,7 +23,7 @@ pub(super) async fn run(id: &str, mesh: &Mesh, printer: &Printer) -> Result<()> 
     let mut changes = Vec::new();
     for trunk in trunks::list(mesh).await? {
         let name = &trunk.trunk_id;
-        for (key, pops) in [("pops", &trunk.pop_ids), ("accepts", &trunk.accepted_pop_ids)] {
+        for (key, pops) in crate::objects::pop_lists(&trunk) {
             let own = Vec::from_iter(ids.iter().filter(|id| pops.iter().any(|it| it == *id)));
             ensure!(
                 own.is_empty() || own.len() < pops.len(),

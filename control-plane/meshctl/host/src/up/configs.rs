@@ -40,7 +40,18 @@ impl Run<'_> {
             );
         }
         let update = document::update(&Layout::read_owned(&path)?, &self.host.keys(role), &earlier);
-        update.map(Some).with_context(|| format!("{} is not valid: correct it", path.display()))
+        let mut update =
+            update.with_context(|| format!("{} is not valid: correct it", path.display()))?;
+        if role.is_some_and(|role| self.host.settings.is_partner(role))
+            && let Some(first) = self.update_of(Some(Role::Pop))?
+        {
+            let text = document::for_partner(&first.text, &update.text)?;
+            if text.parse::<toml::Table>()? != update.text.parse::<toml::Table>()? {
+                update.changes.push("the settings of pop-node.toml".to_owned());
+                update.text = text;
+            }
+        }
+        Ok(Some(update))
     }
 
     pub(super) fn write_configs(&mut self) -> Result<()> {
@@ -113,7 +124,8 @@ impl Run<'_> {
         }
         if let Some(member @ Role::Member(_)) = role {
             let first = Layout::read_owned(&self.config_path(Some(Role::Pop)))?;
-            return document::for_member(&first, &settings.pop_id(member));
+            let own = document::for_member(&first, &settings.pop_id(member))?;
+            return if settings.partner { document::for_partner(&first, &own) } else { Ok(own) };
         }
         let node = role.and_then(|role| host.layout.of_node(role)).zip(host.identity(role)?);
         let Some((layout, identity)) = node else { return Ok(HEADER.to_owned()) };

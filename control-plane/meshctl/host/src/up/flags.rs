@@ -16,6 +16,7 @@ use crate::notifications::receiver::email;
 const ADDRESSES: &str = "Addresses";
 const CERTIFICATE: &str = "Certificate for browsers";
 const SITE: &str = "Site (see `meshctl docs capacity`)";
+const PAIR: &str = "Active/standby pair (see `meshctl docs hosts`)";
 const NAMES: &str = "Names, which cannot change later";
 
 #[derive(Args)]
@@ -88,6 +89,13 @@ pub struct Up {
 
     #[command(flatten)]
     site: SiteFlags,
+    /// Run a standby POP that keeps the calls through a crash or an upgrade; =false ends any pair
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true",
+        help_heading = PAIR)]
+    partner: Option<bool>,
+    /// This host's private address for a floating address that NAT translates
+    #[arg(long, value_name = "IP", value_parser = public_address, help_heading = PAIR)]
+    floating_local: Option<IpAddr>,
 
     #[command(flatten)]
     pub(super) storage: super::storage::Storage,
@@ -163,6 +171,7 @@ impl Up {
         );
         self.backups.apply(&mut settings, layout, stored.is_none())?;
         self.site.apply(&mut settings);
+        self.apply_pair(&mut settings, layout)?;
         check(&settings)?;
         self.storage.parse()?;
         ensure!(
@@ -175,6 +184,17 @@ impl Up {
             check_unchanged(old, &settings, layout.config(Role::Desk).exists())?;
         }
         Ok(settings)
+    }
+
+    fn apply_pair(&self, settings: &mut Settings, layout: &Layout) -> Result<()> {
+        settings.partner = self.partner.unwrap_or(settings.partner);
+        settings.floating.take_if(|_| self.partner == Some(false));
+        ensure!(
+            layout.is_system() || settings.partner_of(Role::Pop).is_none(),
+            "--partner needs a port for each call, and with --dir all calls share one: run \
+             `meshctl up --partner` as root on a server, without --dir"
+        );
+        settings.set_floating_local(self.floating_local)
     }
 
     /// A host keeps its contact centre, or stays without one.
@@ -261,6 +281,7 @@ pub(crate) fn check(settings: &Settings) -> Result<()> {
     settings.site.as_deref().map(label).transpose().context("site")?;
     let most = Role::MEMBERS_MAX;
     ensure!((1..=most).contains(&settings.members.unwrap_or(1)), "--members must be 1 to {most}");
+    settings.check_pair()?;
     ensure!(id != "ca", "--id ca is reserved for the CA's files: choose another");
     let is_word = tenant.starts_with(|first: char| first.is_ascii_lowercase());
     ensure!(is_word, "--tenant must begin with a letter");
@@ -285,6 +306,10 @@ fn check_unchanged(old: &Settings, new: &Settings, has_desk: bool) -> Result<()>
         old.name == new.name || new.hook_url.is_none(),
         "--name cannot change once there are several hosts: their menus reach desk at {}",
         old.name()
+    );
+    ensure!(
+        !old.partner || new.members.unwrap_or(1) == 1,
+        "the partner cannot become a member at once: first run `meshctl up --partner=false`"
     );
     ensure!(old.has_centre() == new.has_centre(), "name can be neither added nor removed later");
     for (flag, is_same, place) in [
@@ -438,6 +463,8 @@ mod tests {
             ("--cert a.pem", "--key"),
             ("--name 192.0.2.1 --acme", "needs a DNS name"),
             ("--region eu", "--region is home"),
+            ("--partner", "without --dir"),
+            ("--floating-local 10.0.0.50", "hosts add --partner"),
             ("--sip-only", "has a contact centre"),
             ("--behind-proxy 127.0.0.1 --sip-tls", "--sip-tls needs a certificate"),
         ] {

@@ -12,6 +12,7 @@ pub(crate) mod flags;
 pub(crate) mod hairpin;
 pub mod notifications;
 mod objects;
+pub(crate) mod pair;
 mod preflight;
 pub(crate) mod report;
 pub mod running;
@@ -93,9 +94,9 @@ pub async fn run(up: Up, printer: &Printer) -> Result<()> {
         return run.in_foreground().await;
     }
     run.converge().await?;
-    let advertised = run.host.settings.addresses().advertised();
+    let advertised = run.host.settings.call_addresses().advertised();
     if let Some(old) =
-        stored.map(|old| old.addresses().advertised()).filter(|old| *old != advertised)
+        stored.map(|old| old.call_addresses().advertised()).filter(|old| *old != advertised)
     {
         meshctl_client::table::note(&format!("tell your carriers that {old} is now {advertised}"));
     }
@@ -150,6 +151,7 @@ impl<'a> Run<'a> {
         self.write_identities()?;
         self.write_recovery_key()?;
         self.install_certificate()?;
+        self.end_former_pair()?;
         self.write_configs()?;
         let mesh = self.mesh()?;
         for role in self.host.services().collect::<Vec<_>>() {
@@ -162,6 +164,7 @@ impl<'a> Run<'a> {
             }
             self.start(role, &mesh).await?;
         }
+        self.follow_pair(&mesh).await?;
         self.follow_members(&mesh).await?;
         let is_public = self.host.settings.hook_url.is_some() && self.host.has(Role::Desk);
         if is_public && self.supervisor.is_none() {

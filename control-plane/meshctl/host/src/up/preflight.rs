@@ -60,6 +60,10 @@ impl Run<'_> {
     pub(crate) async fn check_requirements(&mut self) -> Result<()> {
         self.host.services().try_for_each(|role| Layout::program(role).map(drop))?;
         self.check_certificate_files()?;
+        if let Some(floating) = &self.host.settings.floating {
+            floating.check_host(self.host.settings.address)?;
+            floating.program()?;
+        }
         if !self.state.is_finished {
             check_space(&self.host.layout.home(Role::Control))?;
         }
@@ -85,12 +89,28 @@ impl Run<'_> {
             let is_running = has_process || self.is_running(role)?;
             for listener in listeners.iter().filter(|listener| listener.role == role) {
                 // A running service holds its ports, and its check tests those that the operator has chosen.
-                if !(is_running && self.had(listener) || self.is_edited(listener)) {
+                let is_held = is_running && self.had(listener) || self.is_partners(listener);
+                if !(is_held || self.is_edited(listener)) {
                     wait_until_free(listener, deadline).await?;
                 }
             }
         }
         Ok(())
+    }
+
+    /// Whether the partner may have this port, or on another host its address.
+    fn is_partners(&self, listener: &Listener) -> bool {
+        let has_local = || {
+            self.state.applied.iter().any(|old| old.settings.partner)
+                && super::running::find(&self.host.layout, Role::PARTNER).is_some()
+        };
+        match listener.port {
+            Port::Sip | Port::SipTls | Port::Media if self.host.settings.floating.is_some() => true,
+            Port::Sip | Port::SipTls | Port::Media | Port::Websocket => {
+                self.had(listener) && has_local()
+            }
+            _ => false,
+        }
     }
 
     fn had(&self, listener: &Listener) -> bool {

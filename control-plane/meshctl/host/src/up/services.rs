@@ -53,7 +53,7 @@ impl Run<'_> {
         let applied = self.state.applied.iter().map(|old| old.settings.members.unwrap_or(1));
         let [fewest, most] = [applied.clone().min(), applied.max()].map(|it| it.unwrap_or(1));
         let count = self.host.settings.members.unwrap_or(1);
-        for role in (count + 1..=most).map(Role::Member) {
+        for role in (count + 1..=most).map(Role::Member).filter(|role| !self.host.has(*role)) {
             if self.supervisor.is_none() {
                 systemd::systemctl(&["disable", "--now", &role.unit()])?;
             }

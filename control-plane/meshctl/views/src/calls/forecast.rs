@@ -36,9 +36,19 @@ impl Forecast {
                 Impact::Untouched => tally.untouched += 1,
                 Impact::SettingUp => tally.setting_up += 1,
                 Impact::Unknown => tally.unknown += 1,
-                Impact::Survives => tally.survive += 1,
+                Impact::Survives => {
+                    tally.survive += 1;
+                    tally.kept += usize::from(loss.keeps(halves));
+                }
                 Impact::OnlyIf(pops) => *tally.only_if.entry(pops).or_default() += 1,
-                Impact::Lost => tally.lost.push((*call).to_owned()),
+                Impact::Lost if has_majority && loss.calls_back(halves) => {
+                    tally.called_back += 1;
+                    tally.lost.push((*call).to_owned());
+                }
+                // Those that are lost for good come first, because only a few are named.
+                Impact::Lost => {
+                    tally.lost.insert(tally.lost.len() - tally.called_back, (*call).to_owned());
+                }
             }
         }
         Self { calls: calls.len(), tally, programs, rooms }
@@ -54,6 +64,10 @@ impl Forecast {
 pub struct Tally {
     pub untouched: usize,
     pub survive: usize,
+    /// Those of `survive` that need no re-INVITE.
+    pub kept: usize,
+    /// Those of `lost` whose customers get a new call.
+    pub called_back: usize,
     pub only_if: BTreeMap<BTreeSet<String>, usize>,
     pub unknown: usize,
     pub lost: Vec<String>,
@@ -62,10 +76,15 @@ pub struct Tally {
 
 impl Tally {
     pub fn words(&self) -> String {
-        let mut parts = vec![format!("{} would go on elsewhere", self.survive)];
+        let Self { kept, called_back, .. } = *self;
+        let mut parts =
+            Vec::from_iter((kept > 0).then(|| format!("{kept} would be kept at their address")));
+        parts.push(format!("{} would go on elsewhere", self.survive - kept));
         parts.extend(self.only_if.iter().map(|(pops, calls)| format!("{calls} {}", only_if(pops))));
-        let named = self.lost.get(..5).unwrap_or(&self.lost).join(", ");
-        parts.push(match self.lost.len() {
+        parts.extend((called_back > 0).then(|| format!("{called_back} would be called back")));
+        let lost = self.lost.len() - called_back;
+        let named = self.lost.get(..lost.min(5)).unwrap_or_default().join(", ");
+        parts.push(match lost {
             0 => "0 would be lost".to_owned(),
             lost => format!("{lost} would be lost (for instance {named})"),
         });
@@ -87,7 +106,8 @@ pub fn known_obstacle(half: &Half) -> Option<String> {
 }
 
 fn no_reinvite(half: &Half) -> Option<String> {
-    let trunk = TrunkId::new(half.no_reinvite.as_deref()?).ok()?;
+    let trunk =
+        TrunkId::new(half.no_reinvite.as_deref().filter(|_| !half.moves_with_address)?).ok()?;
     Some(DrainBlocker::NoReinvite(trunk).to_string())
 }
 
@@ -114,6 +134,32 @@ mod tests {
     use crate::calls::tests::half;
 
     #[test]
+    fn calls_that_are_kept_moved_called_back_and_lost_are_counted_apart() {
+        let call = |id: &str, accepted| {
+            let mut call =
+                Half { call_id: id.into(), ..half("fra1", "answered", &[("fra2", true)]) };
+            call.standbys[0].accepted = Some(accepted);
+            call
+        };
+        let program = serde_json::json!({ "call_id": "", "app": "line", "verb": "Enqueue", "verb_seconds": 1 });
+        let halves = vec![
+            Half { kept_by: Some("fra2".into()), ..call("a", true) },
+            call("b", true),
+            Half { program: serde_json::from_value(program).unwrap(), ..call("c", false) },
+            call("d", false),
+        ];
+        let mut loss = Loss::new(["fra1"].into(), None, &[]);
+        loss.reconnecting_apps.insert("line");
+        let words = |has_majority| {
+            Forecast::new(halves.clone(), BTreeMap::new(), &loss, has_majority).tally.words()
+        };
+        let expected = "1 would be kept at their address, 1 would go on elsewhere, 1 would be called back, \
+            1 would be lost (for instance d)";
+        assert!(words(true).starts_with(expected), "{}", words(true));
+        assert!(words(false).starts_with("0 would go on elsewhere, 4 would be lost"));
+    }
+
+    #[test]
     fn a_drain_is_expected_to_leave_calls_that_ring_or_have_no_accepted_standby() {
         let why = |half: &Half| expected_obstacle(half).unwrap_or_default();
         let mut talking = half("fra1", "answered", &[("sin1", true)]);
@@ -122,6 +168,7 @@ mod tests {
         assert!(why(&talking).starts_with("the carrier does not accept sin1"));
         talking.no_reinvite = Some("teams".into());
         assert!(why(&talking).starts_with("teams does not follow a re-INVITE"));
+        assert_eq!(why(&Half { moves_with_address: true, ..talking.clone() }), "");
         talking.obstacle = Some("as the POP says".into());
         assert_eq!(why(&talking), "as the POP says");
         assert!(why(&half("fra1", "answered", &[])).starts_with("no other reachable POP"));

@@ -48,6 +48,11 @@ pub struct Half {
     obstacle: Option<String>,
     /// The trunk of a leg here that has `failover.reinvite=false`.
     no_reinvite: Option<String>,
+    /// The partner or heir that would continue it at this POP's address.
+    kept_by: Option<String>,
+    /// That is its POP's partner, which unlike an heir also takes it in a drain.
+    #[serde(skip)]
+    moves_with_address: bool,
     pub program: Option<Program>,
     /// The directions of its audio that the kernel relays. A POP reports this only for a single call.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -95,6 +100,7 @@ pub(crate) struct Calls {
     pub(crate) sound: Option<CallQuality>,
     next_page_token: Option<String>,
     pub(crate) takeover_room: Room,
+    partner: Option<String>,
 }
 
 /// The calls reported by the POPs that answered.
@@ -183,7 +189,10 @@ pub async fn fetch_calls(
         let about =
             CallsQuestion { call_id: call.to_owned(), page_size: PAGE, page_token: after.clone() };
         let reply: Calls = survey::read(mesh, pop, About::Calls(about), max_age_ms).await?;
-        known.halves.extend(reply.calls);
+        known.halves.extend(reply.calls.into_iter().map(|half| {
+            let is_guarded = half.standbys.iter().any(|it| Some(&it.pop) == reply.partner.as_ref());
+            Half { moves_with_address: is_guarded && half.kept_by == reply.partner, ..half }
+        }));
         known.sounds.extend(reply.sound);
         known.rooms.insert(pop.to_owned(), reply.takeover_room);
         next = reply.next_page_token.filter(|token| *token > after);
@@ -275,6 +284,8 @@ mod tests {
             cost: 1,
             obstacle: None,
             no_reinvite: None,
+            kept_by: None,
+            moves_with_address: false,
             program: None,
             kernel_streams: None,
             standbys: standbys

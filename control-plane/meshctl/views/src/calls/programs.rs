@@ -9,7 +9,7 @@ use proto::control::Pop;
 use proto::identity::certified_name;
 use serde::{Deserialize, Serialize};
 
-use super::{Half, Impact, impact};
+use super::{Half, Impact, impact, successor};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Program {
@@ -38,6 +38,8 @@ pub async fn live_nodes(mesh: &Mesh) -> Result<Vec<Pop>> {
 pub struct Loss<'a> {
     pub(super) pops: BTreeSet<&'a str>,
     nodes_left: BTreeSet<&'a str>,
+    /// The apps whose dropped customers are called back.
+    pub reconnecting_apps: BTreeSet<&'a str>,
 }
 
 impl<'a> Loss<'a> {
@@ -46,7 +48,31 @@ impl<'a> Loss<'a> {
         let left = nodes.iter().filter(|node| {
             Some(node.region.as_str()) != region && !pops.contains(certified_name(&node.pop_id))
         });
-        Self { nodes_left: left.map(|node| node.pop_id.as_str()).collect(), pops }
+        let nodes_left = left.map(|node| node.pop_id.as_str()).collect();
+        Self { nodes_left, pops, reconnecting_apps: BTreeSet::new() }
+    }
+
+    fn lost_halves<'h>(&self, halves: &[&'h Half]) -> Vec<&'h Half> {
+        halves.iter().copied().filter(|half| self.pops.contains(half.pop.as_str())).collect()
+    }
+
+    /// Returns whether a call that survives does so at its address.
+    pub(super) fn keeps(&self, halves: &[&Half]) -> bool {
+        let lost = self.lost_halves(halves);
+        let is_kept = |half: &&Half| {
+            half.kept_by.is_some()
+                && successor(half, &self.pops).map(|it| &it.pop) == half.kept_by.as_ref()
+        };
+        !lost.is_empty() && lost.iter().all(is_kept)
+    }
+
+    /// Returns whether the customer of a call that is lost is called back. A standby must report the loss.
+    pub(super) fn calls_back(&self, halves: &[&Half]) -> bool {
+        let is_queued =
+            |it: &Program| it.verb == "Enqueue" && self.reconnecting_apps.contains(it.app.as_str());
+        self.lost_halves(halves).iter().any(|half| {
+            half.program.as_ref().is_some_and(is_queued) && successor(half, &self.pops).is_some()
+        })
     }
 
     pub(crate) fn leaves_app_node(&self) -> bool {

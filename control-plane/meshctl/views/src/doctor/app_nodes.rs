@@ -19,7 +19,7 @@ use serde::Serialize;
 #[derive(Default, Serialize)]
 pub struct AppNode {
     pub name: String,
-    pub(super) region: String,
+    pub(crate) region: String,
     pub version: String,
     pub is_lost: bool,
     pub(super) is_cordoned: bool,

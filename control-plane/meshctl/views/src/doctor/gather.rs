@@ -20,7 +20,9 @@ use meshctl_host::recovery;
 use proto::control::list_pops_response::Entry;
 use proto::control::pop_question::About;
 use proto::control::pops_client::PopsClient;
-use proto::control::{FactsQuestion, ListPopsRequest, ListPopsResponse, ReadConsistency, Sickness};
+use proto::control::{
+    FactsQuestion, ListPopsRequest, ListPopsResponse, Pop, ReadConsistency, Sickness, Trunk,
+};
 use serde::Serialize;
 
 use super::app_nodes::{self, AppKind, AppNode, MenuReference};
@@ -75,6 +77,9 @@ pub struct Facts {
     /// The TLS trunks whose inbound calls can fail over, with the further POPs that each accepts.
     pub tls_trunks: BTreeMap<String, Vec<String>>,
     pub failover: Vec<FailoverStatus>,
+    /// The trunks that are no phone accounts. Bundles leave them out, because they may hold secrets.
+    #[serde(skip)]
+    pub carriers: Vec<Trunk>,
     pub changes: Vec<Change>,
     /// Nodes that reported nothing, with the reason.
     pub missing: BTreeMap<String, String>,
@@ -105,6 +110,12 @@ impl Facts {
         });
         let others = reported.filter(|it| self.backup.as_ref().is_none_or(|own| own.pop != it.pop));
         self.backup.iter().cloned().chain(others).collect()
+    }
+
+    /// Returns the POP that `pop` names as its partner, if that names it too.
+    pub(crate) fn partner_of(&self, pop: &PopStatus) -> Option<&PopStatus> {
+        let mut others = self.pops.iter().filter(|_| !pop.record.partner.is_empty());
+        others.find(|other| pop.record.is_paired_with(&other.record))
     }
 
     /// Returns each POP that reports a proxy.
@@ -159,6 +170,7 @@ impl Facts {
         self.trunks_without_country.clone_from(&other.trunks_without_country);
         self.tls_trunks.clone_from(&other.tls_trunks);
         self.failover.clone_from(&other.failover);
+        self.carriers.clone_from(&other.carriers);
         self.changes.clone_from(&other.changes);
         self.missing.extend(other.missing.clone());
     }
@@ -217,6 +229,9 @@ pub struct PopStatus {
     /// As of its last heartbeat.
     pub calls: u32,
     pub(super) clock: Option<Offset>,
+    /// As the control plane stores it.
+    #[serde(skip)]
+    pub(crate) record: Pop,
     pub facts: Option<PopFacts>,
 }
 
@@ -235,7 +250,7 @@ impl PopStatus {
             is_draining: self.is_draining,
             calls: self.facts.as_ref().map(|_| self.calls),
         };
-        state.to_string()
+        state.with_role(self.record.standby)
     }
 }
 
@@ -415,6 +430,7 @@ fn site(entry: Entry) -> PopStatus {
     let pop = entry.pop.unwrap_or_default();
     let signs = entry.signs.unwrap_or_default();
     PopStatus {
+        record: pop.clone(),
         is_lost: !entry.alive || pop.fenced,
         is_fenced: pop.fenced,
         is_cordoned: pop.cordoned,
@@ -491,6 +507,8 @@ async fn fetch_lists(mesh: &Mesh, facts: &mut Facts) -> Result<()> {
             && proto::profile::failover::follows_reinvite(trunk)
     });
     facts.tls_trunks = tls.map(|t| (t.trunk_id.clone(), t.accepted_pop_ids.clone())).collect();
+    facts.carriers =
+        trunks.iter().filter(|it| !facts.accounts.contains(&it.trunk_id)).cloned().collect();
     facts.trunks = trunks.into_iter().map(|trunk| (trunk.trunk_id, trunk.pop_ids)).collect();
     for rules in destinations::list(Read { local: true, ..Read::default() }, mesh).await? {
         let is_closed = rules.closed.iter().any(|destination| destination == "+");
@@ -506,7 +524,7 @@ async fn fetch_lists(mesh: &Mesh, facts: &mut Facts) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn find_without_country(trunks: &[proto::control::Trunk]) -> BTreeSet<String> {
+pub(super) fn find_without_country(trunks: &[Trunk]) -> BTreeSet<String> {
     let found = trunks.iter().filter(|trunk| {
         let can_call = !trunk.sources.is_empty()
             || proto::profile::phone::is_phone(trunk)

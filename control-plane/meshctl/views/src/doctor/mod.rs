@@ -1,6 +1,6 @@
 //! The diagnosis of a mesh: [`gather`] asks for the facts, and [`rules`] turns them into findings.
 
-mod app_nodes;
+pub(crate) mod app_nodes;
 pub mod centres;
 pub mod gather;
 pub mod health;

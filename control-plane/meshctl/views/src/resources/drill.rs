@@ -11,10 +11,12 @@ use proto::control::{CallsQuestion, Pop};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::poll::{MAX_AGE_MS, Missing, Poll};
+use super::findings::{Examination, SECONDS};
+use super::poll::{MAX_AGE_MS, Missing, Poll, list_missing};
 use super::{View, given, invalid, not_found};
 use crate::calls::forecast::{Forecast, expected_obstacle};
 use crate::calls::{Calls, Half, Loss, Obstacle, fetch_calls, group_obstacles};
+use crate::outcomes::{self, Failure, TrunkOutcome};
 
 const LOST_CALLS_MAX: usize = 20;
 
@@ -27,15 +29,19 @@ pub(super) struct PreviewDrill {
     region: Option<String>,
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Default, Serialize, JsonSchema)]
 pub(super) struct DrillPreview {
     pops: Vec<String>,
     /// The sum of the five outcomes.
     affected: usize,
     survive: usize,
+    /// Those of `survive` that continue at their address, without a re-INVITE.
+    kept: usize,
     /// Calls that survive only if the carrier accepts the standby POP, which the trunk does not say.
     conditional: usize,
     lost: usize,
+    /// Those of `lost` whose customers would be called back.
+    called_back: usize,
     /// Unanswered calls, which would be tried again or fail.
     setting_up: usize,
     /// Calls that a silent POP has a leg of.
@@ -67,7 +73,7 @@ impl View for PreviewDrill {
         let ids: BTreeSet<&str> = pops.iter().map(|pop| pop.pop_id.as_str()).collect();
         let nodes = poll.listed.app_nodes.iter().filter(|entry| entry.alive);
         let nodes: Vec<Pop> = nodes.filter_map(|entry| entry.pop.clone()).collect();
-        let loss = Loss::new(ids.clone(), region.as_deref(), &nodes);
+        let mut loss = Loss::new(ids.clone(), region.as_deref(), &nodes);
         // Calls at other POPs are at risk only if the last app node goes. A drain is polled, so it does not ask.
         let needs_all =
             !nodes.is_empty() && !loss.leaves_app_node() && !pops.iter().all(|pop| pop.draining);
@@ -97,26 +103,74 @@ impl View for PreviewDrill {
         drained.sort_by(|a, b| a.call_id.cmp(&b.call_id));
         drained.dedup_by(|a, b| a.call_id == b.call_id);
         let obstacles = group_obstacles(&drained, expected_obstacle);
+        let has_programs = halves.iter().any(|half| half.program.is_some());
+        // Without these facts, the calls still count as lost.
+        let examination = match has_programs {
+            true => Examination::run(mesh, SECONDS, None).await.ok(),
+            false => None,
+        };
+        if let Some(Examination { facts, .. }) = &examination {
+            loss.reconnecting_apps =
+                Failure::new(facts, ids.clone(), region.as_deref()).reconnecting_apps();
+        }
         let forecast = Forecast::new(halves, rooms, &loss, no_majority.is_none());
+        let pops = pops.iter().map(|pop| pop.pop_id.clone()).collect();
+        Ok(DrillPreview {
+            pops,
+            obstacles,
+            missing: poll.missing(),
+            ..DrillPreview::of(&forecast, no_majority)
+        })
+    }
+}
+
+impl DrillPreview {
+    fn of(forecast: &Forecast, no_majority: Option<String>) -> Self {
         let tally = &forecast.tally;
         let conditional: usize = tally.only_if.values().sum();
-        Ok(DrillPreview {
-            pops: pops.iter().map(|pop| pop.pop_id.clone()).collect(),
+        Self {
             affected: tally.survive
                 + conditional
                 + tally.lost.len()
                 + tally.setting_up
                 + tally.unknown,
             survive: tally.survive,
+            kept: tally.kept,
             conditional,
             lost: tally.lost.len(),
+            called_back: tally.called_back,
             setting_up: tally.setting_up,
             unknown: tally.unknown,
             lost_calls: tally.lost.iter().take(LOST_CALLS_MAX).cloned().collect(),
             majority_left: no_majority.is_none(),
             warnings: forecast.warnings().chain(no_majority).collect(),
-            obstacles,
-            missing: poll.missing(),
+            ..Self::default()
+        }
+    }
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ListTrunkOutcomes {}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct TrunkOutcomes {
+    /// Without phone accounts, and trunks that have no running POP.
+    trunks: Vec<TrunkOutcome>,
+    missing: Vec<Missing>,
+}
+
+impl View for ListTrunkOutcomes {
+    const PATH: &'static str = "/v1/drills/trunks";
+    const SUMMARY: &'static str =
+        "List what the loss of a POP or a region would do to each trunk's calls";
+    type Response = TrunkOutcomes;
+
+    async fn get(self, mesh: &Mesh) -> Result<TrunkOutcomes> {
+        let Examination { facts, .. } = Examination::run(mesh, SECONDS, None).await?;
+        Ok(TrunkOutcomes {
+            trunks: outcomes::of_trunks(&facts),
+            missing: list_missing(facts.missing),
         })
     }
 }

@@ -23,7 +23,8 @@ pub(super) const SECONDS: u32 = 600;
 const FINDINGS_MAX: usize = 200;
 const RUNBOOKS: &str = include_str!("../../../../../docs/reference/findings.md");
 /// The codes that mean an outage of a node, a trunk, failover or the workspace.
-const CRITICAL: [&str; 13] = [
+const CRITICAL: [&str; 15] = [
+    "address_on_both_hosts",
     "calls_to_closed_pop",
     "centre_no_node",
     "credentials_refused",
@@ -33,6 +34,7 @@ const CRITICAL: [&str; 13] = [
     "no_app_node",
     "no_quorum",
     "not_registered",
+    "pair_port_taken",
     "pop_lost",
     "proxy_down",
     "rtp_ports_closed",

@@ -38,6 +38,8 @@ struct HostSummary {
     region: String,
     address: String,
     roles: Vec<HostRole>,
+    /// Its POP is the standby of a pair with another host.
+    standby: bool,
     /// The time until the first certificate of its nodes expires.
     certificate_seconds: Option<i64>,
     /// Where browsers reach it.
@@ -88,7 +90,10 @@ impl View for ListHosts {
             let first = first_member(pop, poll.pops());
             match hosts.iter_mut().find(|it| first.is_some_and(|(first, _)| first.pop_id == it.id))
             {
-                Some(first) => first.roles.extend(host.roles),
+                Some(first) => {
+                    first.standby &= host.standby;
+                    first.roles.extend(host.roles);
+                }
                 None => hosts.push(host),
             }
         }
@@ -124,6 +129,7 @@ async fn describe(pop: &Pop, site: &PopStatus, facts: &Facts) -> HostSummary {
         region: pop.region.clone(),
         address: host_of(&pop.overlay_address).to_owned(),
         roles: vec![HostRole { name: HostRoleName::Pop, is_up: !site.is_lost }],
+        standby: pop.standby,
         certificate_seconds: certificate.map(|certificate| certificate.left_seconds),
         url: Some(pop.web_url.clone()).filter(|url| !url.is_empty()),
         ..HostSummary::default()

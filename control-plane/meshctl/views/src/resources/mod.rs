@@ -56,6 +56,7 @@ pub fn each(visitor: &mut impl Visitor) {
     visitor.visit::<centres::GetCentreStats>();
     visitor.visit::<hosts::ListHosts>();
     visitor.visit::<drill::PreviewDrill>();
+    visitor.visit::<drill::ListTrunkOutcomes>();
 }
 
 fn invalid(parameter: &str, problem: &str) -> Error {

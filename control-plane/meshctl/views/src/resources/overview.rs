@@ -65,6 +65,8 @@ struct PopSummary {
     region: String,
     /// The POPs of a region that have the same one are its members.
     site: Option<String>,
+    /// The other POP of its active/standby pair.
+    partner: Option<String>,
     version: String,
     location: Option<Place>,
     state: PopCondition,
@@ -96,6 +98,7 @@ struct Place {
 #[serde(rename_all = "snake_case")]
 enum PopCondition {
     Serving,
+    Standby,
     Unhealthy,
     Cordoned,
     Draining,
@@ -173,6 +176,7 @@ fn summarize(site: &PopStatus, entry: &Entry, revision: u64, findings: &[Finding
         id: pop.pop_id,
         region: pop.region,
         site: Some(pop.site).filter(|site| !site.is_empty()),
+        partner: Some(pop.partner).filter(|partner| !partner.is_empty()),
         version: pop.version,
         location: pop.location.map(|location| Place {
             city: location.city,
@@ -185,6 +189,7 @@ fn summarize(site: &PopStatus, entry: &Entry, revision: u64, findings: &[Finding
             () if site.is_draining => PopCondition::Draining,
             () if site.sickness.is_some() => PopCondition::Unhealthy,
             () if site.is_cordoned => PopCondition::Cordoned,
+            () if pop.standby => PopCondition::Standby,
             () => PopCondition::Serving,
         },
         detail: site.state(),

@@ -244,6 +244,7 @@ impl Program {
                 self.repeat_ticket();
             }
             Input::Rejoined => self.rejoin(),
+            Input::Lost(by) => self.note_loss(by),
             Input::Ended => self.end(if self.context.answered { "completed" } else { "canceled" }),
         }
         self.settle();

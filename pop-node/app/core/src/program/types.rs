@@ -85,6 +85,8 @@ pub enum Input {
     },
     /// Within an Enqueue, this takes the place of the progress, answer and end of [`Effect::Dial`].
     AgentCall(AgentCall),
+    /// Precedes [`Input::Ended`] if the mesh's own failure has ended the call, with the `lost_by` of its ticket.
+    Lost(&'static str),
     /// The customer of an outbound ticket has answered.
     CustomerAnswered,
     /// The call to that customer has failed, with this SIP status.

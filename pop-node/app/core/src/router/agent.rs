@@ -37,6 +37,7 @@ pub(super) struct Item {
     pub(super) is_recording_paused: bool,
     pub(super) capture: Option<Capture>,
     pub(super) parties: Parties,
+    pub(super) lost_by: Option<String>,
     /// Whether it comes from `resume`.
     pub(super) is_resumed: bool,
 }
@@ -94,6 +95,7 @@ impl Item {
             transferred_to: ticket.transferred_to.clone(),
             dial: self.parties.dial,
             dial_status: self.parties.dial_status,
+            lost_by: self.lost_by.clone(),
             consultation: self.parties.consultation.clone(),
             talks_with: self.parties.talks_with,
             monitors: monitors.cloned().collect(),

@@ -111,6 +111,7 @@ impl Router {
         let end = TicketEnd {
             result: Some(result.to_owned()),
             ended_by: Some(ended_by.to_owned()),
+            lost_by: None,
             agent: self.agent_of(entry).map(str::to_owned),
             answered_at: entry.answered_at.map(Time),
             ended_at: Some(Time(unix_ms)),

@@ -235,6 +235,7 @@ impl Router {
         self.advance(now);
         match message {
             ToRouter::Put { ticket } => self.put_call(link, ticket),
+            ToRouter::Lost { ticket, by } => self.tickets.remember_loss(ticket, by),
             ToRouter::Remove { ticket } => self.remove_call(link, &ticket),
             ToRouter::Release { ticket } => self.release_call(link, &ticket),
             ToRouter::Socket { socket, text, claims } => {

@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use proto::centre::{Message, TicketState, TicketUpdate, VOICE, result};
+use proto::centre::{Message, RECONNECTS, TicketState, TicketUpdate, VOICE, result};
 
-use super::agent::{ItemState, Status};
+use super::agent::{Item, ItemState, Status};
 use super::assignment::RELEASE_TIMEOUT;
 use super::events::History;
-use super::protocol::{Dial, Error};
+use super::protocol::{Dial, Error, Put};
 use super::services::NOT_OWNER;
 use super::sockets::Client;
 use super::tickets::{Ending, Entry, Holder, ServiceTicket};
@@ -145,8 +145,9 @@ impl Router {
     pub(super) fn put_dialled_callback(
         &mut self,
         client: &Client,
-        id: &str,
+        put: &Put,
     ) -> Result<bool, Error> {
+        let id = put.ticket.id.as_str();
         let Some(entry) = self.tickets.get(id) else {
             if !matches!(self.tickets.ended.get(id), Some(Ending::Call(_))) {
                 return Ok(false);
@@ -168,9 +169,24 @@ impl Router {
             return Err(NOT_OWNER);
         }
         let history = History::new(self.clock.unix_ms);
-        self.change_ticket(id, |_, entry| {
-            entry.service = Some(ServiceTicket::new(client, history))
-        });
+        let mut service = ServiceTicket::new(client, history);
+        service.is_once = put.is_once;
+        self.change_ticket(id, |_, entry| entry.service = Some(service));
         Ok(true)
+    }
+
+    /// Frees the agent for whom a call-back continues a dropped call, from its wrap-up or that of an earlier attempt.
+    pub(super) fn end_reconnected_wrap_up(&mut self, ticket: &Ticket) {
+        let slot = ticket.agent.as_deref().and_then(|name| self.roster.find(name));
+        let dropped = ticket.data.get(RECONNECTS).filter(|_| ticket.kind == TicketKind::Callback);
+        let Some((slot, dropped)) = slot.zip(dropped) else { return };
+        let is_obsolete = |item: &&Item| {
+            matches!(item.state, ItemState::WrapUp | ItemState::Unconfirmed)
+                && (*dropped == item.ticket.id || item.ticket.data.get(RECONNECTS) == Some(dropped))
+        };
+        let item = self.roster.get(slot).and_then(|agent| agent.items.iter().find(is_obsolete));
+        if let Some(id) = item.map(|item| item.ticket.id.clone()) {
+            self.close_item(slot, &id, None);
+        }
     }
 }

@@ -17,6 +17,8 @@ const MISS_PAUSE: Duration = Duration::from_secs(5);
 const PHONE_FAILURES_MAX: u32 = 3;
 const PHONE_FAILURE_PAUSE: Duration = Duration::from_secs(10);
 const OFFLINE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The least wrap-up of a dropped call. It keeps the agent free for the call-back.
+const LOST_WRAP_UP_MS: u64 = 10_000;
 
 impl Router {
     pub(super) fn change_agent(&mut self, slot: Slot) -> Option<&mut Agent> {
@@ -129,7 +131,10 @@ impl Router {
         // A consulted agent has no customer to write about.
         let is_skipped = ticket.skips_wrap_up || ticket.kind == TicketKind::Consultation;
         let wrap_ms = if is_skipped { 0 } else { wrap_ms };
-        let mut item = Item { is_resumed, ..Item::new(ticket, ItemState::WrapUp, clock.unix_ms) };
+        let lost_by = self.tickets.lost_by(&id);
+        let wrap_ms = if lost_by.is_some() { wrap_ms.max(LOST_WRAP_UP_MS) } else { wrap_ms };
+        let mut item =
+            Item { is_resumed, lost_by, ..Item::new(ticket, ItemState::WrapUp, clock.unix_ms) };
         if let Some(agent) = self.change_agent(slot) {
             if let Some(old) = agent.item(&id) {
                 item.parties.dial = old.parties.dial;

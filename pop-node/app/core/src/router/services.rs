@@ -44,7 +44,7 @@ impl Router {
     pub(super) fn put_service_ticket(&mut self, client: &Client, put: Put) -> Result<(), Error> {
         self.own_queues(client).check(&put.ticket.queue)?;
         let id = put.ticket.id.clone();
-        if put.ticket.kind == TicketKind::Callback && self.put_dialled_callback(client, &id)? {
+        if put.ticket.kind == TicketKind::Callback && self.put_dialled_callback(client, &put)? {
             return Ok(());
         }
         if let Some(message) = self.check_owner(client, &id)? {
@@ -71,6 +71,7 @@ impl Router {
             }
         };
         self.drop_claims(&id);
+        self.end_reconnected_wrap_up(&ticket);
         let is_redirected = put.assignee.is_none() && entry.ticket.agent != ticket.agent;
         if is_redirected || entry.ticket.channel != ticket.channel {
             self.end_offer(&mut entry, OfferResult::Void);

@@ -16,6 +16,8 @@ use crate::centre::{CallTicket, Capture, Order, Parties, Ticket, TicketKind};
 /// Calls and other tickets count separately, so that no backlog of e-mails refuses a caller.
 const TICKETS_MAX: usize = 20_000;
 const ENDED_MAX: usize = 10_000;
+/// Each wrap-up searches these.
+const LOST_MAX: usize = 2_000;
 
 /// Who submitted a ticket and is told about it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -224,6 +226,8 @@ pub(super) struct Tickets {
     /// The last tickets that ended.
     pub(super) ended: BTreeMap<Name, Ending>,
     ended_order: VecDeque<Name>,
+    /// The last tickets that the mesh has dropped, each with its `lost_by`.
+    lost: VecDeque<(String, String)>,
 }
 
 impl Tickets {
@@ -303,6 +307,15 @@ impl Tickets {
         if classes.is_empty() {
             self.channels.remove(&ticket.channel);
         }
+    }
+
+    pub(super) fn remember_loss(&mut self, id: String, by: String) {
+        self.lost.truncate(LOST_MAX - 1);
+        self.lost.push_front((id, by));
+    }
+
+    pub(super) fn lost_by(&self, id: &str) -> Option<String> {
+        self.lost.iter().find(|(lost, _)| lost == id).map(|(_, by)| by.clone())
     }
 
     pub(super) fn remember_end(&mut self, id: Name, ending: Ending) {

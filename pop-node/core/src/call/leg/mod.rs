@@ -15,9 +15,7 @@ use pop_media::codec::{Codec, EncoderConfig};
 use pop_media::media::{
     Direction, Lane, MediaCommand, MediaPeer, QualityReport, SequenceEstimate, Stream, Timeline,
 };
-use pop_sip::sdp::offer_answer::{
-    Description, LocalSession, Policy, RemoteMedia, Security, WebRtc,
-};
+use pop_sip::sdp::offer_answer::{Description, LocalSession, Policy, Security, WebRtc};
 use pop_sip::sip::{Dialog, Flow, Text, TrunkTag};
 use proto::call::Media;
 use proto::cidr::Prefix;
@@ -26,6 +24,7 @@ use proto::time::{Duration, Instant};
 pub(crate) use session::MediaSession;
 
 use super::media::{self, MediaOptions};
+use super::moving::checkpoint::Place;
 use super::phone::PhoneLeg;
 use crate::resources::{CallKey, Handle, Link, Resources};
 
@@ -116,7 +115,7 @@ pub(crate) struct LegSetup {
     pub(crate) call_id: Text,
     /// Our tag, if the dialog began at another POP.
     pub(crate) tag: Option<Text>,
-    /// The peer sends media here already, if that is no address of ours.
+    /// The peer sends media here already: to an inherited address, or to a port that it had at our partner.
     pub(crate) media: Option<SocketAddr>,
     /// The peer has its media here, as far as that is known: ours is of the same family.
     pub(crate) peer: IpAddr,
@@ -141,7 +140,11 @@ impl Leg {
         let options = sip_options(config);
         let is_phone = proto::profile::phone::is_phone(config);
         let sources = config.sources.iter().filter_map(|text| Prefix::parse_source(text)).collect();
-        let port = resources.ports.take(Lane::of(id), now)?;
+        let floating = media.filter(|_| resources.config.partner.is_some());
+        let port = match floating {
+            Some(local) => resources.ports.take_exactly(local.port(), Lane::of(id))?,
+            None => resources.ports.take(Lane::of(id), now)?,
+        };
         let own = resources.config.media_addresses.towards(peer);
         let local = media.unwrap_or(SocketAddr::new(own, port));
         let tag = tag.unwrap_or_else(|| resources.endpoint.new_token());
@@ -171,8 +174,9 @@ impl Leg {
             earlier_streams: Some(0),
             session,
             port,
-            away: media.is_some(),
+            away: media.is_some() && floating.is_none(),
             theirs: Bytes::new(),
+            sdes: None,
             described: None,
             before_offer: None,
             should_solicit: false,
@@ -295,13 +299,18 @@ impl Leg {
     /// Resumes the session with the peer's SDP from the previous POP. Returns false if that is impossible.
     pub(super) fn resume_in_place(
         &mut self,
-        theirs: RemoteMedia,
+        place: Place,
         codec: Codec,
         resources: &mut Resources,
     ) -> bool {
-        let agreed = self.media.session.accept(&theirs).is_ok();
+        if let Some(line) = place.own_line {
+            self.media.session.resume_keys(line);
+        }
+        let agreed = self.media.session.accept(&place.theirs).is_ok();
         if agreed {
-            self.settle(theirs, codec, resources);
+            self.media.resumed = false;
+            self.media.keep_theirs(&place.description, resources);
+            self.settle(place.theirs, codec, resources);
         }
         agreed
     }

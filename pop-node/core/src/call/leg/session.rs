@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use pop_media::codec::Codec;
 use pop_media::media::{BrowserParams, MediaPeer, SequenceEstimate};
-use pop_media::srtp::SrtpKeys;
+use pop_media::srtp::{Crypto, SrtpKeys};
 use pop_sip::sdp::SessionDescription;
 use pop_sip::sdp::offer_answer::{
     Description, LocalSession, NegotiationError, Policy, RemoteMedia, SessionSnapshot, WebRtc,
 };
-use proto::call::Media;
+use proto::call::{Media, SdesState};
 use proto::cidr::Prefix;
 use proto::id::StreamId;
 
@@ -39,8 +39,11 @@ pub(crate) struct MediaSession {
     pub(super) port: u16,
     /// It has the addresses of the lost POP it was at before.
     pub(super) away: bool,
-    /// The peer's last description, for our heir. Empty if there is none, or the heir could not use it.
+    /// The peer's last description without keys, for our heir or partner. Empty if there is none, or that could
+    /// not use it.
     pub(super) theirs: Bytes,
+    /// The keys that go with `theirs`.
+    pub(super) sdes: Option<Box<SdesState>>,
     /// The content of our last offer or answer.
     pub(super) described: Option<Description>,
     /// What held before our last offer, as long as the peer has not accepted that.
@@ -133,12 +136,37 @@ impl MediaSession {
         &self.theirs
     }
 
-    /// Keeps the peer's description for our heir, if we have one.
+    pub(crate) fn sdes(&self) -> Option<&SdesState> {
+        self.sdes.as_deref()
+    }
+
+    /// Returns whether a checkpoint has all that continues this session without a re-INVITE.
+    pub(crate) fn can_resume_in_place(&self) -> bool {
+        !self.theirs.is_empty()
+    }
+
+    /// Keeps the peer's description and the agreed keys for our heir or partner, if we have one.
     pub(super) fn keep_theirs(&mut self, theirs: &SessionDescription, resources: &Resources) {
-        let encrypted = self.is_encrypted();
-        let plain = (resources.config.heir.is_some() && !encrypted).then(|| theirs.without_keys());
-        let bytes = plain.map(|plain| plain.serialize()).unwrap_or_default();
-        self.theirs = if bytes.len() > THEIRS_BYTES_MAX { Bytes::new() } else { bytes };
+        (self.theirs, self.sdes) = Default::default();
+        if resources.config.heir_or_partner().is_none() || self.webrtc().is_some() {
+            return;
+        }
+        let bytes = theirs.without_keys().serialize();
+        if bytes.len() <= THEIRS_BYTES_MAX {
+            self.theirs = bytes;
+            self.sdes = self.find_sdes(theirs).map(Box::new);
+        }
+    }
+
+    /// Takes the peer's line as it was written, because ours never have key identifiers.
+    fn find_sdes(&self, theirs: &SessionDescription) -> Option<SdesState> {
+        let security = self.session.security();
+        let local = security.agreed_line()?;
+        let agreed = Crypto { tag: local.tag, key: security.keys()?.receive.clone() };
+        let attributes = &theirs.media.get(self.session.section())?.attributes;
+        let mut lines = attributes.iter().filter_map(|it| it.value.as_deref());
+        let remote = lines.find(|line| Crypto::parse(line).as_ref() == Some(&agreed))?;
+        Some(SdesState { local: local.to_string(), remote: remote.to_owned() })
     }
 
     pub(in crate::call) fn save_negotiation(&self) -> Negotiation {

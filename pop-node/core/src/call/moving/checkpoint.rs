@@ -2,8 +2,9 @@
 //!
 //! It holds the parts of the dialog and session description that must not change. Of the RTP it holds only an
 //! estimate of the sequence number: the POP that takes over offers its own media with a new SSRC and new keys,
-//! so no packet index is ever reused. A browser is the exception: Firefox makes no second handshake, so its keys
-//! go on with a new SSRC. Exchanges in progress are deliberately left out; their peer gets 491 or no response,
+//! so no packet index is ever reused. There are two exceptions, in which the keys go on with a new SSRC: a browser,
+//! because Firefox makes no second handshake, and a half that resumes in place, whose keys `takeover` adds to the
+//! copy for the heir or partner alone. Exchanges in progress are deliberately left out; their peer gets 491 or no response,
 //! and retries.
 
 use std::net::SocketAddr;
@@ -11,13 +12,13 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use pop_media::codec::Codec;
 use pop_media::media::{Direction, Lane, SequenceEstimate};
-use pop_media::srtp::Profile;
-use pop_sip::sdp::SessionDescription;
+use pop_media::srtp::{Crypto, Profile};
 use pop_sip::sdp::offer_answer::{Description, RemoteMedia, SessionSnapshot};
+use pop_sip::sdp::{Attribute, SessionDescription};
 use pop_sip::sip::{Dialog, DialogState, NameAddr, Text, Transport, Uri};
 use proto::call::{
-    Checkpoint, DialogState as WireDialog, HalfName, Media, RecordState, RtpSequence, SessionState,
-    Standby, TimerState,
+    Checkpoint, DialogState as WireDialog, HalfName, Media, RecordState, RtpSequence, SdesState,
+    SessionState, Standby, TimerState,
 };
 use proto::e164::E164;
 use proto::id::{CallId, Epoch, PopId, TrunkId};
@@ -84,7 +85,7 @@ pub(crate) struct RestoredHalf {
     pub(crate) remote: SocketAddr,
     /// The media between the halves uses this lane.
     pub(crate) lane: Lane,
-    /// What the heir of its POP needs to resume it in place.
+    /// What the heir or partner of its POP needs to resume it in place.
     pub(crate) place: Option<Place>,
     pub(crate) carried: SessionSnapshot,
     pub(crate) described: Description,
@@ -106,23 +107,46 @@ pub(crate) struct RestoredHalf {
 
 /// The half's addresses and media description as its peer knows them, so that it can move without a
 /// re-INVITE.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Place {
     /// Our SIP address.
     pub(crate) sip: SocketAddr,
     /// We receive RTP here.
     pub(crate) media: SocketAddr,
+    pub(crate) description: SessionDescription,
+    /// The section of `description` that is in use.
     pub(crate) theirs: RemoteMedia,
+    /// Our `a=crypto` line, if media is encrypted.
+    pub(crate) own_line: Option<Crypto>,
+}
+
+/// The description has the peer's key.
+impl std::fmt::Debug for Place {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Place").field("media", &self.media).finish_non_exhaustive()
+    }
 }
 
 impl Place {
-    /// Returns `None` if its media is encrypted: no key is in a checkpoint.
-    fn read(local: &str, theirs: &[u8], carried: &SessionSnapshot) -> Option<Self> {
+    /// Returns `None` if its media is encrypted, and this copy of the checkpoint has no keys.
+    fn read(
+        local: &str,
+        theirs: &[u8],
+        sdes: Option<Box<SdesState>>,
+        carried: &SessionSnapshot,
+    ) -> Option<Self> {
         let sip = local.parse().ok()?;
-        let theirs = SessionDescription::parse(theirs).ok()?;
-        let theirs = RemoteMedia::from_answer(&theirs, carried.section).ok()?;
+        let mut description = SessionDescription::parse(theirs).ok()?;
+        let mut own_line = None;
+        if carried.encrypted.is_some() {
+            let SdesState { local, remote } = *sdes?;
+            own_line = Some(Crypto::parse(&local)?);
+            let attributes = &mut description.media.get_mut(carried.section)?.attributes;
+            attributes.push(Attribute::with("crypto", remote));
+        }
+        let theirs = RemoteMedia::from_answer(&description, carried.section).ok()?;
         let media = carried.sent.audio_at(carried.section)?;
-        carried.encrypted.is_none().then_some(Self { sip, media, theirs })
+        Some(Self { sip, media, description, theirs, own_line })
     }
 }
 
@@ -193,6 +217,7 @@ impl Session {
                 false => flow.local.to_string(),
             },
             theirs: leg.media.theirs().to_vec(),
+            sdes: None,
             phone: leg.sip.phone.as_ref().map(|phone| phone.carry()),
             program: half.program.as_ref().map(|program| Box::new(program.carry())),
         })
@@ -307,7 +332,7 @@ impl RestoredHalf {
             transport,
             remote,
             lane: Lane(u8::try_from(checkpoint.lane).ok()?),
-            place: Place::read(&checkpoint.local, &checkpoint.theirs, &carried),
+            place: Place::read(&checkpoint.local, &checkpoint.theirs, checkpoint.sdes, &carried),
             carried,
             described: read_description(&described, session.redundant)?,
             codec: Codec::try_from(codec).ok()?,

@@ -44,7 +44,7 @@ impl MediaCheck {
 }
 
 /// A browser's media has a check of its own.
-fn has_two_way_audio(half: &Half) -> bool {
+pub(super) fn has_two_way_audio(half: &Half) -> bool {
     let media = &half.leg.media;
     let audio = media.agreed.filter(|agreed| agreed.codec != Codec::T38);
     audio.is_some_and(|agreed| agreed.direction == Direction::SendRecv) && media.webrtc().is_none()

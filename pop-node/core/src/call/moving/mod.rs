@@ -226,7 +226,10 @@ impl Session {
 
     /// Is the peer still to be re-INVITEd?
     pub(in crate::call) fn moving_at(&self) -> Option<Instant> {
-        let moving = self.moving.as_ref().filter(|moving| moving.opened)?;
+        let moving = self.moving.as_ref()?;
+        if !moving.opened {
+            return moving.in_place.as_ref()?.reopen_at;
+        }
         moving.at.map(|at| moving.until.map_or(at, |until| until.min(at)))
     }
 
@@ -251,7 +254,7 @@ impl Session {
         let moving = self.moving.as_mut().filter(|moving| !moving.opened);
         match (is_ours, moving) {
             (true, Some(moving)) if moving.in_place.is_some() => self.resume_in_place(turn),
-            (false, Some(moving)) if moving.in_place.is_some() => self.return_to_own_address(turn),
+            (false, Some(moving)) if moving.in_place.is_some() => self.handle_taken_place(turn),
             (true, Some(moving)) => {
                 moving.opened = true;
                 match moving.at {

@@ -34,7 +34,7 @@ impl Session {
             return self.offer_rejected(turn);
         }
         if moving.in_place.is_some() {
-            return self.return_to_own_address(turn);
+            return self.handle_place_timeout(turn);
         }
         let follows = turn.resources.view.trunk(&turn.half.leg.trunk).is_none_or(follows_reinvite);
         if !follows && moving.from != turn.resources.config.id && !turn.half.is_test {

@@ -96,7 +96,7 @@ impl Call {
             is_requested,
             until,
             standbys: restored.standbys,
-            in_place: place.map(|place| InPlace::new(place.theirs, restored.codec)),
+            in_place: place.map(|place| InPlace::new(place, restored.codec)),
             ..Move::new(from, restored.direction, now)
         };
         let mut session = Session::new(dialog, restored.wish, Exchange::Idle, liveness);

@@ -136,6 +136,7 @@ impl Program {
                 let cause = turn.half.far_ended(&bye);
                 (cause, reports_loss(&bye))
             }
+            Input::Link(LinkInput::Lost) if turn.may_be_at_partner() => return Some(input),
             Input::Link(LinkInput::Lost)
                 if !may_return || self.has_unconfirmed_callee(turn.half, turn.hooks, turn.now) =>
             {

@@ -83,7 +83,22 @@ impl RestoredProgram {
     }
 
     pub(in crate::call) fn resume(self) -> Box<Program> {
-        Program::new(self.kept, self.node)
+        let mut program = Program::new(self.kept, self.node);
+        program.node.is_asked = false;
+        program.awaits_peer = true;
+        program
+    }
+
+    /// Has a node end the program of a half that cannot go on anywhere.
+    pub(in crate::call) fn end_at_node(
+        &self,
+        call_id: CallId,
+        record: &Record,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
+        let call = super::loss::DroppedCall { id: call_id, record, cause: EndCause::NotMoved };
+        self.kept.end_at_node(&self.node, &call, resources, now);
     }
 
     pub(in crate::call) fn is_bridged(&self) -> bool {

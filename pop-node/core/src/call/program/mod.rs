@@ -16,6 +16,7 @@ mod checkpoint;
 mod dial;
 mod guest;
 mod hold;
+mod loss;
 mod mixer;
 mod node;
 mod screening;
@@ -45,7 +46,7 @@ use super::details::note_target;
 use super::leg::FarMedia;
 use super::session::Session;
 use super::{Half, Input, LinkInput, Name, Side, State, Turn};
-use crate::resources::{EndCause, Link, Refusal, Resources};
+use crate::resources::{EndCause, Link, Record, Refusal, Resources};
 use crate::route::Target;
 use crate::view::Tenancy;
 
@@ -92,6 +93,8 @@ pub(crate) struct Program {
     screening: Option<Screening>,
     /// Set if the callee has left, and the half is still nominally bridged.
     parted: Option<Parting>,
+    /// The half comes from another POP, and its peer has yet to follow it here.
+    awaits_peer: bool,
     are_taps_due: bool,
     deadline: Option<Instant>,
 }
@@ -139,6 +142,36 @@ pub(super) fn follow_orders(state: &mut State, turn: &mut Turn<'_>) {
     turn.half.program = Some(program);
 }
 
+impl SavedProgram {
+    fn to_setup(&self, answered_ms: Option<u64>) -> Box<ProgramSetup> {
+        Box::new(ProgramSetup {
+            app_id: self.app.clone(),
+            tenant_id: self.tenant.as_wire().to_owned(),
+            kept: self.orders.clone(),
+            outcome: self.outcome.clone(),
+            answered_ms,
+        })
+    }
+
+    /// Returns the setup with which a node goes on with the program, without its media.
+    fn to_resumption(
+        &self,
+        call_id: CallId,
+        record: &Record,
+        answered_ms: Option<u64>,
+        resources: &Resources,
+    ) -> CallSetup {
+        CallSetup {
+            call_id: call_id.0.to_vec(),
+            epoch: resources.config.epoch.0,
+            from: if self.caller.withheld { String::new() } else { self.caller.number.clone() },
+            to: record.to.as_str().to_owned(),
+            program: Some(self.to_setup(answered_ms)),
+            ..CallSetup::default()
+        }
+    }
+}
+
 impl Program {
     fn new(kept: SavedProgram, node: PopId) -> Box<Self> {
         let node = Node::new(node);
@@ -149,6 +182,7 @@ impl Program {
             joining: None,
             screening: None,
             parted: None,
+            awaits_peer: false,
             are_taps_due: true,
             deadline: None,
         })
@@ -213,24 +247,12 @@ impl Program {
         self.kept.parent.as_ref().map_or(half.call_id, |parent| parent.name.call_id)
     }
 
-    fn to_setup(&self, answered_ms: Option<u64>) -> Box<ProgramSetup> {
-        let SavedProgram { app, tenant, orders, outcome, .. } = &self.kept;
-        let app_id = app.clone();
-        let tenant_id = tenant.as_wire().to_owned();
-        Box::new(ProgramSetup {
-            app_id,
-            tenant_id,
-            kept: orders.clone(),
-            outcome: outcome.clone(),
-            answered_ms,
-        })
-    }
-
     fn wake_at(&mut self, at: Option<Instant>) {
         self.deadline = earlier(self.deadline, at);
     }
 
     fn handle(&mut self, input: Input, state: &mut State, turn: &mut Turn<'_>) -> Option<Input> {
+        self.watch_for_earlier_hangup(&input);
         match (input, state) {
             (Input::Link(LinkInput::SecondaryLink { link, message }), state) => {
                 let message = message.map(|kind| *kind);
@@ -311,6 +333,7 @@ impl Program {
     }
 
     fn follow_in_session(&mut self, session: &mut Session, turn: &mut Turn<'_>) {
+        self.awaits_peer &= session.moving.as_ref().is_some_and(|moving| !moving.followed);
         // During a handover two POPs have the half, and must not take the nodes from each other.
         if session.moving.as_ref().is_some_and(|moving| moving.is_requested || !moving.opened) {
             return self.watch_ringing(turn);
@@ -405,7 +428,7 @@ impl Turn<'_> {
     /// Makes this a setup for an app. If the app is gone, the node refuses it.
     pub(super) fn begin_program(&mut self, app: &str, node: &PopId, setup: &mut CallSetup) {
         if let Some(program) = Program::begin(app, node, setup, self.resources, self.now) {
-            setup.program = Some(program.to_setup(None));
+            setup.program = Some(program.kept.to_setup(None));
             self.half.own(program);
         }
     }
@@ -420,6 +443,7 @@ impl Turn<'_> {
         program.stop_ringing(EndCause::CallerCancelled, self);
         program.stop_joining(self);
         program.unbridge(cause, status, self);
+        program.report_own_end(cause, self);
         if let Some(screening) = program.screening.take() {
             screening.end(cause, self.resources);
         }

@@ -14,7 +14,7 @@ use super::{Program, RETRY, age_ms};
 use crate::call::leg::FarMedia;
 use crate::call::session::Session;
 use crate::call::{Half, Input, Turn};
-use crate::resources::{Link, Refusal};
+use crate::resources::{Link, Refusal, Resources};
 use crate::route::rank_nodes;
 
 /// A peer hears silence for so long before its call ends for want of a node.
@@ -26,6 +26,8 @@ pub(super) struct Node {
     pub(super) id: PopId,
     /// The link and its media wait here while the peer does not hear the node.
     pub(super) secondary: Option<Link>,
+    /// A node has been sent the program, and has not left since.
+    pub(super) is_asked: bool,
     pub(super) far: Option<FarMedia>,
     pub(super) receive: StreamId,
     answer_by: Option<Instant>,
@@ -44,6 +46,7 @@ impl Node {
         Self {
             id,
             secondary: None,
+            is_asked: true,
             far: None,
             receive: StreamId(0),
             answer_by: None,
@@ -62,6 +65,13 @@ pub(in crate::call) fn offer(half: &Half) -> Option<Media> {
     let agreed = half.leg.media.agreed?;
     let codec = if agreed.codec.is_relayed() { Codec::Pcmu } else { agreed.codec };
     Some(Media { direction: Direction::Sendrecv.into(), ..half.media(agreed, codec) })
+}
+
+pub(super) fn find_reachable_nodes(app: &str, resources: &mut Resources) -> Vec<PopId> {
+    let random = resources.ids.random();
+    let mut nodes = rank_nodes(&resources.view, app, &resources.config.id, random);
+    nodes.retain(|id| !resources.is_out_of_reach(id));
+    nodes
 }
 
 impl Program {
@@ -114,6 +124,7 @@ impl Program {
             turn.resources.send(&link, Kind::Moved(CallMoved {}));
             turn.resources.close_link(link);
         }
+        self.node.is_asked = false;
         self.node.far = None;
         self.node.answer_by = None;
         self.kept.forget_mixer();
@@ -129,10 +140,8 @@ impl Program {
             return self.wake_at(deadline);
         }
         if self.node.next_round <= turn.now {
-            let random = turn.resources.ids.random();
-            let mut nodes =
-                rank_nodes(&turn.resources.view, &self.kept.app, &turn.resources.config.id, random);
-            nodes.retain(|id| !self.node.tried.contains(id) && !turn.resources.is_out_of_reach(id));
+            let mut nodes = find_reachable_nodes(&self.kept.app, turn.resources);
+            nodes.retain(|id| !self.node.tried.contains(id));
             if let Some(node) = nodes.into_iter().min_by_key(|id| *id != self.node.id) {
                 return self.ask_node(node, offer, turn);
             }
@@ -146,17 +155,13 @@ impl Program {
         let record = self.kept.parent.as_ref().map_or(&turn.half.record, |parent| &parent.record);
         // Whatever an earlier node still sends is not heard.
         self.node.receive = turn.resources.ids.new_stream_id();
-        let caller = &self.kept.caller;
+        let answered_ms = record.answered.map(|at| age_ms(at, turn.now));
         let setup = CallSetup {
-            call_id: self.call_id(turn.half).0.to_vec(),
-            epoch: turn.resources.config.epoch.0,
-            from: if caller.withheld { String::new() } else { caller.number.clone() },
-            to: record.to.as_str().to_owned(),
             media: Some(Media { stream: self.node.receive.0, ..offer }),
             lane: Lane::of(turn.half.leg.id).0.into(),
-            program: Some(self.to_setup(record.answered.map(|at| age_ms(at, turn.now)))),
-            ..CallSetup::default()
+            ..self.kept.to_resumption(self.call_id(turn.half), record, answered_ms, turn.resources)
         };
+        self.node.is_asked = true;
         self.node.tried.push(node.clone());
         let link = turn.resources.open_stream(turn.half.key, node);
         turn.resources.send(&link, Kind::Setup(Box::new(setup)));
@@ -179,6 +184,11 @@ impl Program {
             return;
         }
         if turn.half.link.is_none() {
+            // The link stays secondary until the peer has followed, so that `report_own_end` can give the cause.
+            if self.awaits_peer && session.moves_peer() && self.node.far.is_some() {
+                session.orphaned = None;
+                return;
+            }
             let Some(far) = self.node.far.take() else {
                 session.orphaned.get_or_insert(turn.now + NODE_SEARCH_TIMEOUT);
                 return;

@@ -22,6 +22,7 @@ mod media;
 mod moves;
 mod numbers;
 mod offers;
+mod pair;
 mod phone;
 mod prices;
 mod programs;

@@ -64,13 +64,15 @@ pub(super) struct World {
     /// The processes of these POPs are dead, or stopped.
     pub(super) dead: BTreeSet<PopId>,
     /// The addresses of lost POPs that others have, and that of one more POP.
-    inherited: BTreeMap<IpAddr, PopId>,
+    pub(super) inherited: BTreeMap<IpAddr, PopId>,
+    /// POPs that have yielded their pair's address, and whose registration is on its way.
+    pub(super) yielding: BTreeSet<PopId>,
     /// Closed legs get no last quality report.
     pub(super) withholds_reports: bool,
     /// Checkpoints are in the trace, too.
     pub(super) tells_guarding: bool,
     revision: u64,
-    view: BTreeMap<PopId, proto::control::Pop>,
+    pub(super) view: BTreeMap<PopId, proto::control::Pop>,
     flights: BTreeMap<(Instant, u64), (PopId, CallStream, StreamEvent)>,
     sent: u64,
 }
@@ -93,6 +95,7 @@ pub(super) fn config(id: &str, address: &str, seed: u64) -> PopConfig {
         residency: false,
         strict_residency: false,
         inherit: Vec::new(),
+        partner: None,
         limits: Limits { max_calls: 3, ..Limits::default() },
         timing: Timing::default(),
         sip_timers: TimerValues::default(),
@@ -148,6 +151,7 @@ impl World {
             cut: BTreeSet::new(),
             dead: BTreeSet::new(),
             inherited: BTreeMap::new(),
+            yielding: BTreeSet::new(),
             withholds_reports: false,
             tells_guarding: false,
             revision: 1,
@@ -301,6 +305,7 @@ impl World {
                     self.execute(id, PopCommand::Cdr(cdr));
                 }
             }
+            PopCommand::FloatingAddress(command) => self.move_address(id, command),
             PopCommand::Inherit(heritage) => {
                 self.note(&format!("{id} has the addresses of {}", heritage.pop));
                 for media in heritage.media.all() {
@@ -481,16 +486,22 @@ impl World {
     }
 
     pub(super) fn publish(&mut self, kind: resource::Kind) {
-        self.send_change(change::Kind::Put(Resource { kind: Some(kind) }));
+        self.publish_together([kind]);
+    }
+
+    pub(super) fn publish_together(&mut self, kinds: impl IntoIterator<Item = resource::Kind>) {
+        self.send_changes(
+            kinds.into_iter().map(|it| change::Kind::Put(Resource { kind: Some(it) })),
+        );
     }
 
     pub(super) fn delete_trunk(&mut self, name: &str) {
         let kind = Some(resource_key::Kind::TrunkId(name.to_owned()));
-        self.send_change(change::Kind::Delete(ResourceKey { kind }));
+        self.send_changes([change::Kind::Delete(ResourceKey { kind })]);
     }
 
-    fn send_change(&mut self, kind: change::Kind) {
-        let changes = vec![Change { kind: Some(kind) }];
+    fn send_changes(&mut self, kinds: impl IntoIterator<Item = change::Kind>) {
+        let changes = kinds.into_iter().map(|kind| Change { kind: Some(kind) }).collect();
         let prev_revision = self.revision;
         self.revision += 1;
         let event = Event { prev_revision, revision: self.revision, changes };

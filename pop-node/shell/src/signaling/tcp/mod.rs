@@ -150,6 +150,14 @@ impl Tcp {
         }
     }
 
+    /// Stops accepting, and ends each connection after what is queued for it.
+    pub(super) fn close_all(&mut self) {
+        std::mem::take(&mut self.listeners).into_values().for_each(|acceptor| acceptor.abort());
+        for flow in Vec::from_iter(self.connections.values().map(|held| held.flow)) {
+            self.forget(flow);
+        }
+    }
+
     pub(super) fn connections(&self) -> usize {
         self.connections.len()
     }

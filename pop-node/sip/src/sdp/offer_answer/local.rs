@@ -203,6 +203,11 @@ impl LocalSession {
         self.in_force.clone_from(&self.sent);
     }
 
+    /// Goes on with the keys of the POP before, whose `a=crypto` line this is. Our packets need a new SSRC.
+    pub fn resume_keys(&mut self, line: Crypto) {
+        self.security.resume_line(line);
+    }
+
     /// Media is received there from now on. A session that has sent no description yet begins there, too.
     pub fn receive_at(&mut self, local: SocketAddr) {
         self.address = local.ip();

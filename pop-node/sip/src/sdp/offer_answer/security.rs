@@ -56,6 +56,16 @@ impl Security {
         self.settled = encrypted.is_none();
     }
 
+    /// Counts a line that another POP sent as our last offer, so that the peer's line agrees on its key again.
+    pub(super) fn resume_line(&mut self, line: Crypto) {
+        self.sent = vec![line];
+    }
+
+    /// Returns our line that was agreed on, or `None` if media is plain.
+    pub fn agreed_line(&self) -> Option<Crypto> {
+        self.agreed.as_ref().map(|(tag, keys)| Crypto { tag: *tag, key: keys.send.clone() })
+    }
+
     /// Returns the agreed keys, or `None` if media is plain.
     pub fn keys(&self) -> Option<&SrtpKeys> {
         self.agreed.as_ref().map(|(_, keys)| &**keys)
@@ -90,8 +100,8 @@ impl Security {
     pub(super) fn offer(&mut self, protocol: &mut String) -> Vec<Crypto> {
         let plain = self.owed.is_none()
             && (self.policy == Policy::Accept || self.settled && self.policy == Policy::Offer);
-        if let Some((tag, keys)) = &self.agreed {
-            self.sent = vec![Crypto { tag: *tag, key: keys.send.clone() }];
+        if let Some(line) = self.agreed_line() {
+            self.sent = vec![line];
         } else if plain {
             self.sent.clear();
         } else if self.sent.is_empty() || self.settled {

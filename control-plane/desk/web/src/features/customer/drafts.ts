@@ -6,7 +6,7 @@ import { me, refreshRecord, request } from "../../platform/api";
 import { t } from "../../platform/language";
 import { TEXT_CHARS_MAX } from "../../platform/length";
 import { SavedStore, setEntry } from "../../platform/saved";
-import { callIdOf, isHandedOver } from "../../records/tickets/items";
+import { callIdOf, droppedCallOf, isHandedOver } from "../../records/tickets/items";
 import { onItemsChange, ownItems } from "../../records/tickets/supervision";
 
 export interface Subject {
@@ -119,7 +119,8 @@ onItemsChange(() => {
   const items = ownItems() ?? [];
   for (const before of lastItems) {
     const after = items.find(({ ticket }) => ticket === before.ticket);
-    if (isHandedOver(before, after)) saveDraft(callIdOf(before)).catch(() => {});
+    if (isHandedOver(before, after))
+      saveDraft(droppedCallOf(before) ?? callIdOf(before)).catch(() => {});
   }
   lastItems = items;
   for (const [key, draft] of Object.entries(drafts.value)) {

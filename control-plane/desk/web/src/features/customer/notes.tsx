@@ -43,6 +43,8 @@ function OutcomeSelect(props: { ticket: string; callId: string; saved: string })
 interface ComposerProps {
   contactId?: string | null;
   callId?: string;
+  /** The call that the note is about, if that is another. */
+  noteCallId?: string;
   call?: Schemas["Call"];
   /** The ticket whose outcome can be chosen. */
   ticket?: string;
@@ -54,7 +56,7 @@ interface ComposerProps {
 
 export function Composer(props: ComposerProps) {
   const { contactId, callId, call, ticket, agent, item, hasTranscript, onDone } = props;
-  const subject = { contactId, callId, ticket: item?.ticket };
+  const subject = { contactId, callId: props.noteCallId ?? callId, ticket: item?.ticket };
   const key = keyOf(subject);
   const { text = "", isOverdue } = useDraft(subject) ?? {};
   const outcome = useOutcome(ticket ?? "");

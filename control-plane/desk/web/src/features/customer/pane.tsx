@@ -304,7 +304,7 @@ function describeCall(call: Schemas["Call"], nameOf: (id: string | null) => stri
   if (ticket.result !== "answered")
     return {
       tone: result ? tone : "warn",
-      title: result || resultName(ticket.result),
+      title: result || resultName(call.lost_by ? "dropped" : ticket.result),
       text: t("After {0} in the queue {1}", duration(ticket.wait_ms), ticket.queue),
     };
   const agents = agentsOf(call);
@@ -312,7 +312,8 @@ function describeCall(call: Schemas["Call"], nameOf: (id: string | null) => stri
     ? t("Call with you")
     : t("Call with {0}", agents.map(nameOf).join(", "));
   const parts = [
-    call.is_outbound && t("Outgoing call"),
+    call.continues ? t("Continues a dropped call") : call.is_outbound && t("Outgoing call"),
+    call.lost_by && t("Dropped by a failure"),
     outcomesOf(call).join(", "),
     ticket.queue,
     length,

@@ -3,9 +3,9 @@ import { LIVE } from "ui/query";
 import { useParam } from "ui/router";
 import { type Schemas, useUserNames } from "../../platform/api";
 import { moment } from "../../platform/format";
-import { t } from "../../platform/language";
 import { ListTable, usePages } from "../../platform/list";
 import { Page, Tabs } from "../../platform/page";
+import { t } from "../settings/language";
 
 /** Where an erased person may still appear. */
 function Remaining({ erased: { remaining: of, review } }: Pick<Schemas["Receipt"], "erased">) {

@@ -87,7 +87,10 @@ export const OF_CALLS: Headline[] = [
     name: t("Outbound, answered"),
     definition: t("Calls of agents, call-backs and campaigns that the customer answered."),
     value: ({ outbound }) => count(outbound),
-    note: ({ outbound_unanswered }) => t("Not answered: {0}", outbound_unanswered),
+    note: ({ outbound_unanswered, reconnected }) => [
+      t("Not answered: {0}", outbound_unanswered),
+      reconnected > 0 && t("Reconnected: {0}", reconnected),
+    ],
   },
 ];
 

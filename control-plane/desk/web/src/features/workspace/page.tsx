@@ -1,7 +1,7 @@
 // The two panes of a call, in the inbox and on the page of a past call.
 import { useRef } from "preact/hooks";
 import { Badge, Button, Empty, useStore } from "ui";
-import { SLOW } from "ui/query";
+import { ONCE, SLOW } from "ui/query";
 import { navigate } from "ui/router";
 import type { Agent, Item } from "voxmesh";
 import { useQuery } from "../../platform/api";
@@ -20,6 +20,7 @@ import {
   campaignOf,
   contactOf,
   customerOf,
+  droppedCallOf,
   isCall,
   isDialling,
   isTestCall,
@@ -34,6 +35,7 @@ import { Composer, editableTicket } from "../customer/notes";
 import { CustomerPane } from "../customer/pane";
 import { Assist, PhraseAlerts, useAssistance } from "../knowledge/assist";
 import { useOwnVoicemail, VoicemailNotice } from "./call-back";
+import { DroppedNotice } from "./dropped";
 import { TestCallOffer } from "./test-call";
 
 function titleOf(item: Item, name: string) {
@@ -109,6 +111,14 @@ export function CallPanes() {
   const assistance = useAssistance(hasTranscript ? id : undefined, said);
   const voicemail = useOwnVoicemail(shown?.kind === "outbound" ? contactId : undefined);
   const isOver = !item || item.state === "wrap_up";
+  // A reconnection goes on with the notes of the dropped call.
+  const dropped = shown && droppedCallOf(shown);
+  const earlierNotes =
+    useQuery("GET /v1/calls/{id}", dropped ? { id: dropped } : null, ONCE).data?.notes ?? [];
+  const notes = [...earlierNotes, ...(call.data?.notes ?? [])];
+  const isDropped = shown?.lost_by || call.data?.call.lost_by;
+  const isUnreached = shown?.dial && shown.dial !== "active" && isOver;
+  const awaited = isDropped ? id : isUnreached && dropped;
   const isAvailable = agent?.state?.status === "available";
   const idleTitle = direct ? t("Call with {0}", direct.peer) : t("Workspace");
   return (
@@ -140,16 +150,24 @@ export function CallPanes() {
         ) : shown ? (
           <>
             <CallFacts call={call.data?.call} item={shown} />
-            <CallLog {...call.data} item={item} transcript={transcript} customer={name} />
+            <CallLog
+              {...call.data}
+              notes={notes}
+              item={item}
+              transcript={transcript}
+              customer={name}
+            />
             <div class="alerts">
               {!isOver && <TriggerAlert transcript={transcript} />}
+              {awaited && <DroppedNotice id={awaited} />}
               {voicemail && <VoicemailNotice href={voicemail} />}
               <PhraseAlerts assistance={assistance} isOver={isOver && said > 0} />
             </div>
             <Composer
-              key={id}
+              key={dropped ?? id}
               contactId={contactId}
               callId={id}
+              noteCallId={dropped}
               call={call.data?.call}
               ticket={
                 shown.state === "offered" || shown.kind === "consultation"

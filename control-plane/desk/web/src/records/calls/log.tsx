@@ -139,14 +139,16 @@ export function CallLog({
   const words = search?.id === call?.id ? search?.words : undefined;
   const found = findLine(transcript?.utterances ?? [], words ?? []);
   const rows: [number, Children][] = [];
-  const step = (time: number, icon: IconName, text: string) =>
+  const step = (time: number, icon: IconName, text: string, linked?: string | null) =>
     rows.push([
       time,
       <Step key={`${time}${text}`} icon={icon}>
-        {text}
+        {linked ? <a href={url`/calls/${linked}`}>{text}</a> : text}
       </Step>,
     ]);
   if (call) step(call.started_at, "phone", t("The call began at {0}.", clock(call.started_at)));
+  if (call?.continues)
+    step(call.started_at, "phone", t("Continues a dropped call"), call.continues);
   for (const { ticket, at, transferredBy } of call ? partsOf(call) : []) {
     const answeredAt = ticket.is_warm_transfer ? at : at + ticket.wait_ms;
     // Only its end marks a ticket as a warm transfer.
@@ -189,7 +191,11 @@ export function CallLog({
       )
         step(answeredAt, "pause", t("On hold for {0}.", duration(ticket.hold_ms)));
     } else if (ticket.result)
-      step(answeredAt, "alert", `${resultName(ticket.result)}, ${duration(ticket.wait_ms)}`);
+      step(
+        answeredAt,
+        "alert",
+        `${resultName(ticket.ended_by === "failure" ? "dropped" : ticket.result)}, ${duration(ticket.wait_ms)}`,
+      );
   }
   for (const { at, supervisor, mode } of interventions) {
     // The supervisor's ticket says more, once it has ended.
@@ -206,6 +212,13 @@ export function CallLog({
     step(startOf(item), "user", t("You have been talking since {0}.", clock(startOf(item))));
   if (item?.state === "held") step(item.since, "pause", t("On hold since {0}.", clock(item.since)));
   if (call?.ended_at) step(call.ended_at, "end", t("The call ended at {0}.", clock(call.ended_at)));
+  if (call?.lost_by)
+    step(
+      call.ended_at ?? Date.now(),
+      "alert",
+      call.continued_by ? t("Dropped, and continued in a new call") : t("Dropped by a failure"),
+      call.continued_by,
+    );
   if (call?.score)
     step(call.ended_at ?? Date.now(), "check", t("The caller rated it {0} of 5.", call.score));
   for (const utterance of transcript?.utterances ?? []) {

@@ -26,6 +26,10 @@ export const campaignOf = ({ data }: { data?: unknown }) =>
 /** Empty until an outbound call has begun. */
 export const callIdOf = (item: Item) => item.call_id ?? "";
 
+/** The call that a failure of the mesh has dropped, if the item continues one. */
+export const droppedCallOf = ({ data }: { data?: unknown }) =>
+  (data as { dropped_call?: string } | null)?.dropped_call;
+
 export const customerOf = (item: Waiting) => (item.outbound ? item.to : item.from);
 
 /** The number is TEST_CALL_NUMBER of proto/src/centre. desk has no record of such a call. */

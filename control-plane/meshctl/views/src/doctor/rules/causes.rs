@@ -226,6 +226,7 @@ fn follows_loss(at: &str, effect: &Finding, facts: &Facts) -> bool {
             let pops = effect.trunk.as_ref().and_then(|id| facts.trunks.get(id));
             lost_pops.any(|lost| pops.is_some_and(|pops| pops.contains(&lost.name)))
         }
+        "partner_lost" => lost_pops.any(|lost| lost.record.partner == effect.node),
         "calls_unguarded" => lost_pops.next().is_some(),
         "residency_without_standby" => lost_pops
             .any(|lost| pop(&effect.node, facts).is_some_and(|it| it.region == lost.region)),

@@ -13,6 +13,7 @@ mod emergency;
 mod lax;
 mod mesh;
 mod notifications;
+mod pairs;
 mod phones;
 mod pop;
 mod process;
@@ -51,6 +52,7 @@ pub fn judge(facts: &Facts) -> Vec<Finding> {
         findings.extend(pop::judge(site, facts).into_iter().map(|one| one.at(&site.name)));
     }
     findings.extend(sites::judge(facts));
+    findings.extend(pairs::judge(facts));
     findings.extend(process::judge(facts));
     findings.extend(centres::judge(facts));
     findings.extend(phones::judge(facts));

@@ -135,9 +135,17 @@ fn carriers(facts: &Facts) -> Option<Finding> {
             || status.is_some_and(|status| status.proof.tests.iter().any(is_arrival))
     };
     let not_called = |id: &String| {
-        let pops = facts.trunks.get(id).filter(|pops| pops.len() > 1)?;
-        let pops: Vec<&str> =
-            pops.iter().filter(|pop| !was_called(id, pop)).map(String::as_str).collect();
+        // A pair is one address.
+        let record =
+            |name: &String| facts.pops.iter().map(|it| &it.record).find(|it| it.pop_id == *name);
+        let pops =
+            facts.trunks.get(id)?.iter().filter(|pop| !record(pop).is_some_and(|it| it.standby));
+        let pops = Some(Vec::from_iter(pops)).filter(|pops| pops.len() > 1)?;
+        let is_known = |pop: &String| {
+            was_called(id, pop) || record(pop).is_some_and(|it| was_called(id, &it.partner))
+        };
+        let pops =
+            Vec::from_iter(pops.into_iter().filter(|pop| !is_known(pop)).map(String::as_str));
         (!pops.is_empty()).then(|| format!("{id} at {}", pops.join(" and ")))
     };
     let carriers = facts.inbound_trunks.iter().filter(|id| !facts.accounts.contains(*id));

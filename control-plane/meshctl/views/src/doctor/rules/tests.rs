@@ -424,6 +424,7 @@ fn the_runbook_has_a_heading_for_each_code_and_no_other() {
         include_str!("lax.rs"),
         include_str!("mesh.rs"),
         include_str!("notifications.rs"),
+        include_str!("pairs.rs"),
         include_str!("phones.rs"),
         include_str!("pop.rs"),
         include_str!("callers.rs"),

@@ -37,7 +37,7 @@ pub(crate) fn certificate_names(facts: &Facts) -> Vec<Finding> {
     facts.tls_trunks.iter().filter_map(finding).collect()
 }
 
-fn covers(names: &[String], wanted: &str) -> bool {
+pub(super) fn covers(names: &[String], wanted: &str) -> bool {
     let wildcard = wanted.split_once('.').map(|(_, domain)| format!("*.{domain}"));
     names.iter().any(|name| name == wanted || Some(name) == wildcard.as_ref())
 }

@@ -1,6 +1,6 @@
 //! Handles messages from the POP that owns a program, and the loss of that POP.
 
-use pop_core::call::read_key;
+use pop_core::call::{EndCause, read_key};
 use pop_core::pop::CallStream;
 use pop_media::media::Lane;
 use pop_media::rtp::telephone_event::Key;
@@ -8,7 +8,8 @@ use pop_sip::sip::Status as SipStatus;
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as ProgramKind;
 use proto::call::{
-    CallMoved, CallProgram, CallProgress, CallSetup, Media, MediaUpdateAnswer, MediaUpdateReject,
+    CallBye, CallMoved, CallProgram, CallProgress, CallSetup, Media, MediaUpdateAnswer,
+    MediaUpdateReject,
 };
 use proto::id::PopId;
 use proto::time::Instant;
@@ -19,6 +20,12 @@ use crate::node::record::Status;
 use crate::node::rooms::move_pause;
 use crate::node::shared::{Shared, User};
 use crate::program::{GuestStage, Input};
+
+/// Returns the `lost_by` of a call that the mesh's own failure has ended.
+fn read_loss(bye: &CallBye) -> Option<&'static str> {
+    let losses = [(EndCause::NotMoved, "pop_lost"), (EndCause::Shutdown, "pop_stopped")];
+    losses.into_iter().find_map(|(cause, by)| (bye.reason == cause.name()).then_some(by))
+}
 
 impl Half {
     /// Takes the sender of a checked setup for its owner.
@@ -70,6 +77,9 @@ impl Half {
             kind if self.placing.is_some() => self.follow_placing(kind, shared, now),
             Kind::Bye(bye) if self.is_answered() => {
                 self.ending = Some(GuestStage::of_bye(&bye));
+                if let Some(by) = read_loss(&bye) {
+                    self.feed(Input::Lost(by), now);
+                }
                 self.end(Status::Completed, shared, now);
             }
             Kind::Bye(_) | Kind::Cancel(_) => self.end(Status::Canceled, shared, now),

@@ -33,7 +33,8 @@ pub(super) struct Tenant {
     /// The half and the latest `Put` of each ticket. `max_calls` bounds them.
     tickets: BTreeMap<String, (u64, Box<CallTicket>)>,
     by_half: BTreeSet<(u64, String)>,
-    removed: VecDeque<(Instant, String)>,
+    /// Each `Remove` and `Lost`.
+    removed: VecDeque<(Instant, ToRouter)>,
 }
 
 impl Tenant {
@@ -45,12 +46,12 @@ impl Tenant {
                 self.tickets.insert(id.clone(), (half, ticket.clone()));
                 self.by_half.insert((half, id.clone()));
             }
-            ToRouter::Remove { ticket } => {
+            ToRouter::Remove { ticket } | ToRouter::Lost { ticket, .. } => {
                 self.forget(ticket);
                 if self.removed.len() == REMOVED_MAX {
                     self.removed.pop_front();
                 }
-                self.removed.push_back((now, ticket.clone()));
+                self.removed.push_back((now, message.clone()));
             }
             ToRouter::Release { ticket } => self.forget(ticket),
             ToRouter::Socket { .. }
@@ -102,7 +103,7 @@ impl Tenant {
             let is_waiting = matches!(call.state, CallState::Waiting | CallState::Suspended);
             (is_waiting, ticket.entered_at.saturating_sub(head_start_ms))
         });
-        let removed = self.removed.iter().map(|(_, id)| ToRouter::Remove { ticket: id.clone() });
+        let removed = self.removed.iter().map(|(_, message)| message.clone());
         removed.chain(tickets.into_iter().map(|ticket| ToRouter::Put { ticket })).collect()
     }
 

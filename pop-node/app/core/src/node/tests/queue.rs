@@ -234,6 +234,30 @@ fn a_ticket_that_may_have_moved_gets_no_end_from_its_old_node() {
 }
 
 #[test]
+fn a_node_that_resumes_a_call_only_to_end_it_reports_who_has_lost_it() {
+    for (reason, is_talking, expected) in [
+        ("not_moved", true, ["pop_lost", "answered", "failure"]),
+        ("not_moved", false, ["pop_lost", "dropped", "failure"]),
+        ("shutdown", true, ["pop_stopped", "answered", "failure"]),
+        ("peer_vanished", true, ["", "answered", "caller"]),
+        ("dialog_lost", false, ["", "abandoned", "caller"]),
+        ("", true, ["", "answered", "caller"]),
+    ] {
+        let (mut world, line) = World::queued(ENQUEUE);
+        world.order(&line, offer(None));
+        let stage = if is_talking { ConnectStage::Answered } else { ConnectStage::Failed };
+        let (line, setup) = world.prepare_takeover(&line, 1, outcome(1, stage, 503));
+        world.deliver(&line, setup);
+        let bye = CallBye { status: 503, reason: reason.into(), ..<_>::default() };
+        world.deliver(&line, Kind::Bye(bye));
+        let ended = world.events_of("ticket.ended")[0].1;
+        let field = |name: &str| ended[name].as_str().unwrap_or_default();
+        assert_eq!(["lost_by", "result", "ended_by"].map(field), expected, "{reason}");
+        assert_eq!(field("agent"), if is_talking { "anna" } else { "" });
+    }
+}
+
+#[test]
 fn a_sip_address_may_name_any_user_only_at_a_browser_trunk() {
     for (address, expected) in [
         ("sip:7f3a9c@web", "sip:7f3a9c@web"),

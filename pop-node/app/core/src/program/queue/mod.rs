@@ -56,6 +56,7 @@ pub(super) struct Queueing {
     redial: Option<(u64, Option<String>)>,
     callback: Option<PendingCallback>,
     music: Music,
+    lost_by: Option<&'static str>,
 }
 
 /// The document that has the Enqueue.
@@ -101,6 +102,7 @@ impl Program {
             redial: None,
             callback: None,
             music: Music::default(),
+            lost_by: None,
         }));
         self.load_music();
         self.begin_waiting();
@@ -286,9 +288,19 @@ impl Program {
         }
     }
 
+    pub(super) fn note_loss(&mut self, by: &'static str) {
+        if let Some(queueing) = &mut self.queueing {
+            queueing.lost_by = Some(by);
+        }
+    }
+
     pub(super) fn hang_up_in_queue(&mut self) {
-        let is_by_app = self.current() == Some(&Verb::Hangup);
-        self.finish_enqueue(if is_by_app { &Exit::AppHangup } else { &Exit::CallerHangup });
+        let exit = match self.queueing.as_ref().and_then(|queueing| queueing.lost_by) {
+            Some(by) => Exit::Lost(by),
+            None if self.current() == Some(&Verb::Hangup) => Exit::AppHangup,
+            None => Exit::CallerHangup,
+        };
+        self.finish_enqueue(&exit);
     }
 
     pub(super) fn redirect_from_queue(&mut self) {

@@ -71,6 +71,8 @@ pub(super) enum Exit {
     Agent,
     Transfer(TransferTarget),
     CallerHangup,
+    /// The mesh's own failure has dropped the caller.
+    Lost(&'static str),
     AppHangup,
     Leave,
     Callback,
@@ -88,6 +90,7 @@ impl Exit {
             Self::Agent => ("answered", "agent"),
             Self::Transfer(_) => ("answered", "transfer"),
             Self::CallerHangup => ("abandoned", "caller"),
+            Self::Lost(_) => ("dropped", "failure"),
             Self::AppHangup | Self::Leave => ("left", "app"),
             Self::Callback => ("callback", "caller"),
             Self::Redirect => ("redirected", "app"),
@@ -96,6 +99,10 @@ impl Exit {
             Self::Timeout => ("timeout", "queue"),
             Self::Error => ("error", "queue"),
         }
+    }
+
+    fn lost_by(&self) -> Option<String> {
+        if let Self::Lost(by) = self { Some((*by).to_owned()) } else { None }
     }
 }
 
@@ -199,8 +206,8 @@ impl SavedTicket {
         let is_bridged = self.answered_at.is_some() && !self.is_waiting();
         match exit {
             Exit::Agent | Exit::Transfer(_) => "bridged",
-            Exit::CallerHangup if is_bridged => "bridged",
-            Exit::CallerHangup | Exit::AppHangup => "hangup",
+            Exit::CallerHangup | Exit::Lost(_) if is_bridged => "bridged",
+            Exit::CallerHangup | Exit::Lost(_) | Exit::AppHangup => "hangup",
             Exit::Leave => "leave",
             Exit::Callback => "callback",
             Exit::Redirect if is_bridged => "redirected-from-bridged",
@@ -241,6 +248,7 @@ impl SavedTicket {
         TicketEnd {
             result: Some(result),
             ended_by: Some(ended_by.to_owned()),
+            lost_by: exit.lost_by(),
             answered_at: self.answered_at.map(Time),
             ended_at: Some(Time(now)),
             agent: self.agent.clone(),
@@ -297,6 +305,10 @@ impl Program {
             saved.set_state(state, now);
             if is_recovering && matches!(exit, Exit::CallerHangup) {
                 saved.forget_dropped_answer();
+            }
+            if let Some(by) = exit.lost_by() {
+                let ticket = saved.current.ticket.id.clone();
+                self.outbox.push(Effect::Ticket(ToRouter::Lost { ticket, by }));
             }
             let end = self.saved_ticket().map(|saved| self.make_end(saved, exit));
             self.outbox.effects.extend(end.into_iter().flatten());

@@ -124,6 +124,34 @@ fn a_callback_with_once_is_not_offered_again() {
 }
 
 #[test]
+fn the_agent_of_a_dropped_call_is_kept_free_and_gets_its_reconnection_first() {
+    let mut scene = Scene::plain();
+    let without_wrap_up = Queue { wrap_s: Some(0), ..Queue::default() };
+    scene.set_centre(Centre { app: "line".into(), ..centre(without_wrap_up) });
+    scene.hello("desk", json!({"role": "service", "dial": ["+"]}), Value::Null);
+    scene.agent("ann", json!({}));
+    scene.call("c", json!({}));
+    scene.answer("c");
+    scene.call("next", json!({}));
+    scene.send(PROGRAMS, ToRouter::Lost { ticket: "c".into(), by: "pop_lost".into() });
+    scene.hang_up("c");
+    scene.wait(4.0);
+    assert_eq!(scene.items("ann"), ["c wrap_up"]);
+    assert_eq!(scene.view("ann")["items"][0]["lost_by"], "pop_lost");
+    let put = json!({
+        "type": "put", "ticket": "b", "queue": "support", "channel": "voice", "dial": {"to": CUSTOMER},
+        "agent": "ann", "priority_s": 86_400, "once": true, "data": {"reconnects": "c"},
+    });
+    for _repeated in 0..2 {
+        scene.ok("desk", put.clone());
+        assert_eq!(scene.items("ann"), ["b offered"]);
+    }
+    scene.ok("ann", json!({"type": "decline", "ticket": "b"}));
+    scene.wait(4.0);
+    assert_eq!(scene.received("desk", "ticket").pop().unwrap()["result"], "missed");
+}
+
+#[test]
 fn a_callback_whose_call_ended_at_the_last_router_is_not_offered_again() {
     let put = json!({
         "type": "put", "ticket": "b", "queue": "support", "channel": "voice", "dial": {"to": CUSTOMER},

@@ -2,6 +2,7 @@
 
 mod caps;
 mod dialling;
+mod dropped;
 mod holding;
 mod identities;
 mod losses;
@@ -46,6 +47,8 @@ pub(super) struct Nodes {
     /// The bodies of INFOs.
     keys: Vec<Vec<u8>>,
     has_ended: bool,
+    /// The `reason` of that BYE.
+    end_reason: String,
     /// A node sends these again to each new owner.
     orders: Option<CallProgram>,
     screener: screening::Screener,
@@ -118,7 +121,10 @@ impl World {
                 _ => {}
             },
             Kind::Info(info) => self.nodes.keys.push(info.body),
-            Kind::Bye(_) if from == self.nodes.running => self.nodes.has_ended = true,
+            Kind::Bye(bye) if from == self.nodes.running => {
+                self.nodes.has_ended = true;
+                self.nodes.end_reason = bye.reason;
+            }
             _ => {}
         }
     }
@@ -142,6 +148,8 @@ struct Story {
     /// How many of its requests each phone has looked at.
     seen: BTreeMap<String, usize>,
     hung_up: BTreeSet<String>,
+    /// Alice's response to every re-INVITE, if it is not 200.
+    refusal: Option<&'static str>,
 }
 
 impl Drop for Story {
@@ -168,7 +176,7 @@ impl Story {
             destinations,
         }));
         world.publish(route(&["app/shop"]));
-        Self { world, seen: BTreeMap::new(), hung_up: BTreeSet::new() }
+        Self { world, seen: BTreeMap::new(), hung_up: BTreeSet::new(), refusal: None }
     }
 
     fn new() -> Self {
@@ -253,7 +261,9 @@ impl Story {
                 let requests = self.world.phones[name].requests.clone();
                 let seen = self.seen.insert(name.into(), requests.len()).unwrap_or(0);
                 for request in requests.iter().skip(seen).filter(|request| request.is_in_dialog()) {
+                    let refusal = self.refusal.filter(|_| name == "alice").unwrap_or_default();
                     let words: &[&str] = match request.method {
+                        Method::Invite if !refusal.is_empty() => &[name, "rejects", refusal],
                         Method::Invite if self.hung_up.contains(name) => &[name, "rejects", "481"],
                         Method::Invite => &[name, "answers", "pcmu"],
                         Method::Bye | Method::Options => &[name, "oks"],

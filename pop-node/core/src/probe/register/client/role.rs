@@ -70,7 +70,9 @@ impl Client {
         if has_new_epochs {
             self.report_to_others(resources);
         }
-        let withdraws = resources.is_closing() || resources.is_revoked;
+        // A partner goes on with the same Contact, so a POP that leaves it the address keeps the binding.
+        let is_leaving = resources.is_closing() && resources.ready_partner().is_none();
+        let withdraws = is_leaving || resources.is_revoked || resources.is_standby;
         let was_withdrawn = std::mem::replace(&mut self.is_withdrawn, withdraws);
         match (was_withdrawn, withdraws) {
             (false, true) => return self.withdraw(was_registrant, resources, start, now),
@@ -120,8 +122,9 @@ impl Client {
         {
             self.binding.get_or_insert(Binding { flow, contact, until: now });
         }
-        // The newer process that has fenced this one may have the same Contact.
-        if self.binding.is_none() || !was_registrant || resources.is_fenced() {
+        // The newer process that has fenced this one may have the same Contact, as a partner does.
+        let is_replaced = resources.is_fenced() || resources.is_standby;
+        if self.binding.is_none() || !was_registrant || is_replaced {
             return self.finish_removal(resources, now);
         }
         self.end_round(Some(*start), resources, now);

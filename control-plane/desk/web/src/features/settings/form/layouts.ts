@@ -65,7 +65,7 @@ export const LAYOUTS: Record<string, Layout> = {
   ],
   workspace: [
     ["General", "language country register dispositions conversation_dispositions away_reasons"],
-    ["Calls", "vip_priority_s last_agent_days survey"],
+    ["Calls", "reconnect_dropped_calls vip_priority_s last_agent_days survey"],
     ["Call-backs", "callback_hours callback_grace_minutes callback_days callback_needs_open_queue"],
     ["E-mail to users", "mail_notifications notification_channel"],
     ["Privacy", "transcribe_waiting mask_ibans retention"],

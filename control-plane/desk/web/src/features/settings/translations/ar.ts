@@ -2,6 +2,22 @@
 import type { catalogue as es } from "./es";
 
 export const catalogue: typeof es = {
+  "A contact with the same address": "جهة اتصال لها العنوان نفسه",
+  "A conversation that could not be changed": "محادثة تعذّر تغييرها",
+  "A conversation that may quote the person": "محادثة قد تقتبس كلام الشخص",
+  "A market pack sets a country's recording notice and retention. It needs legal review.":
+    "تحدد حزمة السوق تنبيه التسجيل ومدة الاحتفاظ في بلد ما. وتحتاج إلى مراجعة قانونية.",
+  "A message that names the person": "رسالة تذكر الشخص",
+  "A message that quotes the person": "رسالة تقتبس كلام الشخص",
+  "Call back when a failure drops a call": "معاودة الاتصال عندما يقطع عطلٌ مكالمة",
+  "Contact id, or user's e-mail": "معرّف جهة الاتصال أو بريد المستخدم",
+  "Further messages may name the person.": "قد تذكر رسائل أخرى هذا الشخص.",
+  "Goals, teams and leave": "الأهداف والفرق والإجازات",
+  "Mesh records": "سجلات الشبكة المتشابكة",
+  "No market pack applies": "لا تنطبق أي حزمة سوق",
+  "No system is connected": "لا يوجد نظام مرتبط",
+  "Nobody has been erased": "لم تُمحَ بيانات أحد",
+  "Reconnected: {0}": "أُعيد توصيلها: {0}",
   '"Yes" must be the good answer.': "يجب أن تكون «نعم» هي الإجابة الجيدة.",
   "* stands for all of them.": "* تعني الكل.",
   "0 ends the lead.": "القيمة 0 تنهي الاتصال بالعميل المحتمل.",
@@ -672,6 +688,7 @@ export const catalogue: typeof es = {
   "Reports can be sent once an administrator has added an e-mail channel.":
     "يمكن إرسال التقارير بعد أن يضيف مدير النظام قناة بريد إلكتروني.",
   "Request to the supervisor": "طلب إلى المشرف",
+  "Requested by": "مقدّم الطلب",
   Requests: "الطلبات",
   "Requests for a person": "طلبات التحدث إلى موظف",
   "Requests to cancel": "طلبات الإلغاء",
@@ -723,6 +740,8 @@ export const catalogue: typeof es = {
   "Save as a draft": "حفظ كمسودة",
   "Save as a test": "حفظ كاختبار",
   "Save my version": "حفظ إصداري",
+  "Save one to change its vocabulary, triggers and phrases.":
+    "احفظ حزمة لتغيير مفرداتها ومحفزاتها وعباراتها.",
   "Save report": "حفظ التقرير",
   "Saved reports": "التقارير المحفوظة",
   Say: "قول",
@@ -809,6 +828,7 @@ export const catalogue: typeof es = {
   "The bot answers first": "يجيب البوت أولًا",
   "The bot instead: {0}": "أما البوت: {0}",
   "The bot offers it when it is unsure.": "يعرضه البوت عندما لا يكون متأكدًا.",
+  "The built-in packs apply": "تُطبَّق الحزم المضمّنة",
   "The caller ID fails STIR/SHAKEN": "معرّف المتصل لا يجتاز STIR/SHAKEN",
   "The caller ID is no valid number": "معرّف المتصل ليس رقمًا صالحًا",
   "The caller ID is one of your own numbers": "معرّف المتصل أحد أرقامك",
@@ -820,6 +840,8 @@ export const catalogue: typeof es = {
   "The caller is on the block list": "المتصل في قائمة الحظر",
   "The caller makes many short calls": "المتصل يجري مكالمات قصيرة كثيرة",
   "The check proposes its name.": "يقترح الفحص اسمه.",
+  "The customer reaches the same agent, or keeps the place in the queue. It is a new call, which your carrier bills.":
+    "يصل العميل إلى الوكيل نفسه أو يحتفظ بمكانه في قائمة الانتظار. وهي مكالمة جديدة يحتسب مشغّلك تكلفتها.",
   "The customer writes": "يكتب العميل",
   "The draft instead: {0}": "أما المسودة: {0}",
   "The drafts answer the imported questions worse.": "إجابات المسودات عن الأسئلة المستوردة أسوأ.",
@@ -873,6 +895,7 @@ export const catalogue: typeof es = {
   "Then go to": "ثم الانتقال إلى",
   "There are no alerts": "لا توجد تنبيهات",
   "There are no drafts": "لا توجد مسودات",
+  "There are no flows": "لا توجد تدفقات",
   "There are no numbers yet": "لا توجد أرقام بعد",
   "There are no phone menus": "لا توجد قوائم صوتية",
   "There are no queues": "لا توجد قوائم انتظار",
@@ -911,6 +934,8 @@ export const catalogue: typeof es = {
   "Time limit (minutes)": "المهلة (بالدقائق)",
   "Time limit (seconds)": "المهلة (بالثواني)",
   "Times: median / 90th percentile": "الأزمنة: الوسيط / المئين 90",
+  "To export or erase a person's data, open the contact.":
+    "لتصدير بيانات شخص أو محوها، افتح جهة الاتصال.",
   "To open again earlier, remove this entry from the holidays.":
     "لإعادة الفتح مبكرًا، أزل هذا البند من العطلات.",
   "Token URL": "URL الرمز المميز",

@@ -2,6 +2,22 @@
 import type { catalogue as es } from "./es";
 
 export const catalogue: typeof es = {
+  "A contact with the same address": "Ein Kontakt mit derselben Adresse",
+  "A conversation that could not be changed": "Eine Konversation, die nicht geändert werden konnte",
+  "A conversation that may quote the person": "Eine Konversation, die die Person zitieren könnte",
+  "A market pack sets a country's recording notice and retention. It needs legal review.":
+    "Ein Marktpaket legt Aufzeichnungshinweis und Aufbewahrung für ein Land fest. Es muss rechtlich geprüft werden.",
+  "A message that names the person": "Eine Nachricht, die die Person nennt",
+  "A message that quotes the person": "Eine Nachricht, die die Person zitiert",
+  "Call back when a failure drops a call": "Zurückrufen, wenn eine Störung einen Anruf abbricht",
+  "Contact id, or user's e-mail": "Kontakt-ID oder E-Mail des Benutzers",
+  "Further messages may name the person.": "Weitere Nachrichten könnten die Person nennen.",
+  "Goals, teams and leave": "Ziele, Teams und Urlaub",
+  "Mesh records": "Mesh-Datensätze",
+  "No market pack applies": "Es gilt kein Marktpaket",
+  "No system is connected": "Kein System ist verbunden",
+  "Nobody has been erased": "Keine Personendaten wurden gelöscht",
+  "Reconnected: {0}": "Wieder verbunden: {0}",
   '"Yes" must be the good answer.': "„Ja“ muss die gute Antwort sein.",
   "* stands for all of them.": "* steht für alle.",
   "0 ends the lead.": "0 schließt den Lead ab.",
@@ -698,6 +714,7 @@ export const catalogue: typeof es = {
   "Reports can be sent once an administrator has added an e-mail channel.":
     "Berichte lassen sich senden, sobald ein Administrator einen E-Mail-Kanal angelegt hat.",
   "Request to the supervisor": "Anfrage an den Supervisor",
+  "Requested by": "Angefordert von",
   Requests: "Anfragen",
   "Requests for a person": "Bitten um einen Mitarbeiter",
   "Requests to cancel": "Bitten um Abbruch",
@@ -749,6 +766,8 @@ export const catalogue: typeof es = {
   "Save as a draft": "Als Entwurf speichern",
   "Save as a test": "Als Test speichern",
   "Save my version": "Meine Version speichern",
+  "Save one to change its vocabulary, triggers and phrases.":
+    "Speichern Sie eines, um Vokabular, Auslöser und Formulierungen zu ändern.",
   "Save report": "Bericht speichern",
   "Saved reports": "Gespeicherte Berichte",
   Say: "Sagen",
@@ -837,6 +856,7 @@ export const catalogue: typeof es = {
   "The bot answers first": "Der Bot antwortet zuerst",
   "The bot instead: {0}": "Der Bot stattdessen: {0}",
   "The bot offers it when it is unsure.": "Der Bot bietet dies an, wenn er unsicher ist.",
+  "The built-in packs apply": "Es gelten die integrierten Pakete",
   "The caller ID fails STIR/SHAKEN": "Die Anruferkennung besteht STIR/SHAKEN nicht",
   "The caller ID is no valid number": "Die Anruferkennung ist keine gültige Nummer",
   "The caller ID is one of your own numbers": "Die Anruferkennung ist eine Ihrer eigenen Nummern",
@@ -848,6 +868,8 @@ export const catalogue: typeof es = {
   "The caller is on the block list": "Der Anrufer steht auf der Blockierliste",
   "The caller makes many short calls": "Der Anrufer tätigt viele kurze Anrufe",
   "The check proposes its name.": "Die Prüfung schlägt den Namen vor.",
+  "The customer reaches the same agent, or keeps the place in the queue. It is a new call, which your carrier bills.":
+    "Der Kunde erreicht denselben Agenten oder behält seinen Platz in der Warteschlange. Es ist ein neuer Anruf, den Ihr Carrier berechnet.",
   "The customer writes": "Der Kunde schreibt",
   "The draft instead: {0}": "Der Entwurf stattdessen: {0}",
   "The drafts answer the imported questions worse.":
@@ -906,6 +928,7 @@ export const catalogue: typeof es = {
   "Then go to": "Dann weiter zu",
   "There are no alerts": "Keine Warnungen",
   "There are no drafts": "Keine Entwürfe vorhanden",
+  "There are no flows": "Keine Flows vorhanden",
   "There are no numbers yet": "Noch keine Nummern vorhanden",
   "There are no phone menus": "Keine Sprachmenüs vorhanden",
   "There are no queues": "Keine Warteschlangen vorhanden",
@@ -946,6 +969,8 @@ export const catalogue: typeof es = {
   "Time limit (minutes)": "Zeitlimit (Minuten)",
   "Time limit (seconds)": "Zeitlimit (Sekunden)",
   "Times: median / 90th percentile": "Zeiten: Median / 90. Perzentil",
+  "To export or erase a person's data, open the contact.":
+    "Öffnen Sie den Kontakt, um die Daten einer Person zu exportieren oder zu löschen.",
   "To open again earlier, remove this entry from the holidays.":
     "Um früher wieder zu öffnen, entfernen Sie diesen Eintrag aus den Feiertagen.",
   "Token URL": "Token-URL",

@@ -1,5 +1,21 @@
 // Model-translated. Its keys are the English texts of the administration pages.
 export const catalogue = {
+  "A contact with the same address": "Un contacto con la misma dirección",
+  "A conversation that could not be changed": "Una conversación que no se pudo modificar",
+  "A conversation that may quote the person": "Una conversación que puede citar a la persona",
+  "A market pack sets a country's recording notice and retention. It needs legal review.":
+    "Un paquete de mercado fija el aviso de grabación y la retención de un país. Necesita revisión legal.",
+  "A message that names the person": "Un mensaje que menciona a la persona",
+  "A message that quotes the person": "Un mensaje que cita a la persona",
+  "Call back when a failure drops a call": "Devolver la llamada si un fallo la corta",
+  "Contact id, or user's e-mail": "Id de contacto o correo de usuario",
+  "Further messages may name the person.": "Puede que otros mensajes mencionen a la persona.",
+  "Goals, teams and leave": "Objetivos, equipos y ausencias",
+  "Mesh records": "Registros de la malla",
+  "No market pack applies": "No se aplica ningún paquete de mercado",
+  "No system is connected": "No hay ningún sistema conectado",
+  "Nobody has been erased": "No se ha suprimido a nadie",
+  "Reconnected: {0}": "Reconectadas: {0}",
   '"Yes" must be the good answer.': "«Sí» debe ser la respuesta buena.",
   "* stands for all of them.": "* significa todas.",
   "0 ends the lead.": "0 da el contacto por terminado.",
@@ -695,6 +711,7 @@ export const catalogue = {
   "Reports can be sent once an administrator has added an e-mail channel.":
     "Los informes podrán enviarse cuando un administrador añada un canal de correo.",
   "Request to the supervisor": "Solicitud al supervisor",
+  "Requested by": "Solicitada por",
   Requests: "Peticiones",
   "Requests for a person": "Peticiones de una persona",
   "Requests to cancel": "Peticiones de cancelar",
@@ -746,6 +763,8 @@ export const catalogue = {
   "Save as a draft": "Guardar como borrador",
   "Save as a test": "Guardar como prueba",
   "Save my version": "Guardar mi versión",
+  "Save one to change its vocabulary, triggers and phrases.":
+    "Guarde uno para cambiar su vocabulario, sus activadores y sus frases.",
   "Save report": "Guardar informe",
   "Saved reports": "Informes guardados",
   Say: "Decir",
@@ -834,6 +853,7 @@ export const catalogue = {
   "The bot answers first": "El bot responde primero",
   "The bot instead: {0}": "El bot, en cambio: {0}",
   "The bot offers it when it is unsure.": "El bot lo ofrece cuando no está seguro.",
+  "The built-in packs apply": "Se aplican los paquetes incluidos",
   "The caller ID fails STIR/SHAKEN": "El identificador no supera STIR/SHAKEN",
   "The caller ID is no valid number": "El identificador no es un número válido",
   "The caller ID is one of your own numbers": "El identificador es uno de sus propios números",
@@ -845,6 +865,8 @@ export const catalogue = {
   "The caller is on the block list": "Quien llama está en la lista de bloqueo",
   "The caller makes many short calls": "Hace muchas llamadas cortas",
   "The check proposes its name.": "La comprobación propone su nombre.",
+  "The customer reaches the same agent, or keeps the place in the queue. It is a new call, which your carrier bills.":
+    "El cliente habla con el mismo agente o conserva su lugar en la cola. Es una llamada nueva, que su operador factura.",
   "The customer writes": "El cliente escribe",
   "The draft instead: {0}": "El borrador, en cambio: {0}",
   "The drafts answer the imported questions worse.":
@@ -903,6 +925,7 @@ export const catalogue = {
   "Then go to": "Después ir a",
   "There are no alerts": "No hay alertas",
   "There are no drafts": "No hay borradores",
+  "There are no flows": "No hay flujos",
   "There are no numbers yet": "Aún no hay números",
   "There are no phone menus": "No hay menús telefónicos",
   "There are no queues": "No hay colas",
@@ -941,6 +964,8 @@ export const catalogue = {
   "Time limit (minutes)": "Límite de tiempo (minutos)",
   "Time limit (seconds)": "Límite de tiempo (segundos)",
   "Times: median / 90th percentile": "Tiempos: mediana / percentil 90",
+  "To export or erase a person's data, open the contact.":
+    "Para exportar o suprimir los datos de una persona, abra el contacto.",
   "To open again earlier, remove this entry from the holidays.":
     "Para abrir antes, quite esta entrada de los festivos.",
   "Token URL": "URL del token",

@@ -2,6 +2,22 @@
 import type { catalogue as es } from "./es";
 
 export const catalogue: typeof es = {
+  "A contact with the same address": "Un contact ayant la même adresse",
+  "A conversation that could not be changed": "Une conversation qui n’a pas pu être modifiée",
+  "A conversation that may quote the person": "Une conversation qui cite peut-être la personne",
+  "A market pack sets a country's recording notice and retention. It needs legal review.":
+    "Un pack de marché définit l’avis d’enregistrement et la durée de conservation d’un pays. Il nécessite une validation juridique.",
+  "A message that names the person": "Un message qui mentionne la personne",
+  "A message that quotes the person": "Un message qui cite la personne",
+  "Call back when a failure drops a call": "Rappeler quand une panne coupe un appel",
+  "Contact id, or user's e-mail": "ID du contact, ou e-mail de l’utilisateur",
+  "Further messages may name the person.": "D’autres messages mentionnent peut-être la personne.",
+  "Goals, teams and leave": "Objectifs, équipes et congés",
+  "Mesh records": "Données du maillage",
+  "No market pack applies": "Aucun pack de marché ne s’applique",
+  "No system is connected": "Aucun système n’est connecté",
+  "Nobody has been erased": "Aucun effacement n’a eu lieu",
+  "Reconnected: {0}": "Reconnectés : {0}",
   '"Yes" must be the good answer.': "« Oui » doit être la réponse favorable.",
   "* stands for all of them.": "* les désigne tous.",
   "0 ends the lead.": "0 clôt le prospect.",
@@ -699,6 +715,7 @@ export const catalogue: typeof es = {
   "Reports can be sent once an administrator has added an e-mail channel.":
     "Les rapports pourront être envoyés dès qu’un administrateur aura ajouté un canal e-mail.",
   "Request to the supervisor": "Demande au superviseur",
+  "Requested by": "Demandé par",
   Requests: "Requêtes",
   "Requests for a person": "Demandes de parler à un agent",
   "Requests to cancel": "Demandes d’annulation",
@@ -750,6 +767,8 @@ export const catalogue: typeof es = {
   "Save as a draft": "Enregistrer comme brouillon",
   "Save as a test": "Enregistrer comme test",
   "Save my version": "Enregistrer ma version",
+  "Save one to change its vocabulary, triggers and phrases.":
+    "Enregistrez-en un pour modifier son vocabulaire, ses déclencheurs et ses phrases.",
   "Save report": "Enregistrer le rapport",
   "Saved reports": "Rapports enregistrés",
   Say: "Dire",
@@ -840,6 +859,7 @@ export const catalogue: typeof es = {
   "The bot answers first": "Le bot répond en premier",
   "The bot instead: {0}": "Le bot, à la place : {0}",
   "The bot offers it when it is unsure.": "Le bot le propose en cas de doute.",
+  "The built-in packs apply": "Les packs intégrés s’appliquent",
   "The caller ID fails STIR/SHAKEN": "Le numéro présenté échoue à STIR/SHAKEN",
   "The caller ID is no valid number": "Le numéro présenté n’est pas valide",
   "The caller ID is one of your own numbers": "Le numéro présenté est l’un des vôtres",
@@ -851,6 +871,8 @@ export const catalogue: typeof es = {
   "The caller is on the block list": "L’appelant est sur la liste de blocage",
   "The caller makes many short calls": "L’appelant passe de nombreux appels courts",
   "The check proposes its name.": "La vérification propose son nom.",
+  "The customer reaches the same agent, or keeps the place in the queue. It is a new call, which your carrier bills.":
+    "Le client retrouve le même agent ou garde sa place dans la file. C’est un nouvel appel, que votre opérateur facture.",
   "The customer writes": "Le client écrit",
   "The draft instead: {0}": "Le brouillon, à la place : {0}",
   "The drafts answer the imported questions worse.":
@@ -909,6 +931,7 @@ export const catalogue: typeof es = {
   "Then go to": "Puis aller à",
   "There are no alerts": "Aucune alerte",
   "There are no drafts": "Aucun brouillon",
+  "There are no flows": "Aucun scénario",
   "There are no numbers yet": "Aucun numéro pour l’instant",
   "There are no phone menus": "Aucun menu vocal",
   "There are no queues": "Aucune file",
@@ -949,6 +972,8 @@ export const catalogue: typeof es = {
   "Time limit (minutes)": "Durée limite (minutes)",
   "Time limit (seconds)": "Durée limite (secondes)",
   "Times: median / 90th percentile": "Durées : médiane / 90e centile",
+  "To export or erase a person's data, open the contact.":
+    "Pour exporter ou effacer les données d’une personne, ouvrez le contact.",
   "To open again earlier, remove this entry from the holidays.":
     "Pour rouvrir plus tôt, retirez cette entrée des jours fériés.",
   "Token URL": "URL du jeton",

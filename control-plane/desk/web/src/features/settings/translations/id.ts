@@ -2,6 +2,22 @@
 import type { catalogue as es } from "./es";
 
 export const catalogue: typeof es = {
+  "A contact with the same address": "Kontak dengan alamat yang sama",
+  "A conversation that could not be changed": "Percakapan yang tidak dapat diubah",
+  "A conversation that may quote the person": "Percakapan yang mungkin mengutip orang ini",
+  "A market pack sets a country's recording notice and retention. It needs legal review.":
+    "Paket pasar mengatur pemberitahuan perekaman dan retensi suatu negara. Paket ini perlu tinjauan hukum.",
+  "A message that names the person": "Pesan yang menyebut orang ini",
+  "A message that quotes the person": "Pesan yang mengutip orang ini",
+  "Call back when a failure drops a call": "Telepon balik jika gangguan memutus panggilan",
+  "Contact id, or user's e-mail": "ID kontak, atau email pengguna",
+  "Further messages may name the person.": "Pesan lain mungkin menyebut orang ini.",
+  "Goals, teams and leave": "Sasaran, tim, dan cuti",
+  "Mesh records": "Rekod mesh",
+  "No market pack applies": "Tidak ada paket pasar yang berlaku",
+  "No system is connected": "Tidak ada sistem yang tersambung",
+  "Nobody has been erased": "Belum ada yang dihapus permanen",
+  "Reconnected: {0}": "Tersambung kembali: {0}",
   '"Yes" must be the good answer.': '"Ya" harus menjadi jawaban yang baik.',
   "* stands for all of them.": "* mewakili semuanya.",
   "0 ends the lead.": "0 mengakhiri prospek.",
@@ -689,6 +705,7 @@ export const catalogue: typeof es = {
   "Reports can be sent once an administrator has added an e-mail channel.":
     "Laporan dapat dikirim setelah administrator menambahkan saluran email.",
   "Request to the supervisor": "Permintaan kepada supervisor",
+  "Requested by": "Diminta oleh",
   Requests: "Permintaan",
   "Requests for a person": "Permintaan dilayani agen",
   "Requests to cancel": "Permintaan membatalkan",
@@ -740,6 +757,8 @@ export const catalogue: typeof es = {
   "Save as a draft": "Simpan sebagai draf",
   "Save as a test": "Simpan sebagai pengujian",
   "Save my version": "Simpan versi saya",
+  "Save one to change its vocabulary, triggers and phrases.":
+    "Simpan salah satu untuk mengubah kosakata, pemicu, dan frasanya.",
   "Save report": "Simpan laporan",
   "Saved reports": "Laporan tersimpan",
   Say: "Katakan",
@@ -827,6 +846,7 @@ export const catalogue: typeof es = {
   "The bot answers first": "Bot menjawab lebih dahulu",
   "The bot instead: {0}": "Bot justru: {0}",
   "The bot offers it when it is unsure.": "Bot menawarkannya saat ragu.",
+  "The built-in packs apply": "Paket bawaan berlaku",
   "The caller ID fails STIR/SHAKEN": "ID penelepon gagal STIR/SHAKEN",
   "The caller ID is no valid number": "ID penelepon bukan nomor yang valid",
   "The caller ID is one of your own numbers": "ID penelepon adalah nomor Anda sendiri",
@@ -838,6 +858,8 @@ export const catalogue: typeof es = {
   "The caller is on the block list": "Penelepon ada dalam daftar blokir",
   "The caller makes many short calls": "Penelepon melakukan banyak panggilan singkat",
   "The check proposes its name.": "Namanya diusulkan saat pemeriksaan.",
+  "The customer reaches the same agent, or keeps the place in the queue. It is a new call, which your carrier bills.":
+    "Pelanggan terhubung ke agen yang sama atau tetap pada posisinya di antrean. Ini panggilan baru yang ditagih operator Anda.",
   "The customer writes": "Pelanggan menulis",
   "The draft instead: {0}": "Draf justru: {0}",
   "The drafts answer the imported questions worse.":
@@ -894,6 +916,7 @@ export const catalogue: typeof es = {
   "Then go to": "Lalu lanjut ke",
   "There are no alerts": "Tidak ada peringatan",
   "There are no drafts": "Tidak ada draf",
+  "There are no flows": "Tidak ada alur",
   "There are no numbers yet": "Belum ada nomor",
   "There are no phone menus": "Tidak ada menu telepon",
   "There are no queues": "Tidak ada antrean",
@@ -933,6 +956,8 @@ export const catalogue: typeof es = {
   "Time limit (minutes)": "Batas waktu (menit)",
   "Time limit (seconds)": "Batas waktu (detik)",
   "Times: median / 90th percentile": "Waktu: median / persentil ke-90",
+  "To export or erase a person's data, open the contact.":
+    "Untuk mengekspor atau menghapus permanen data seseorang, buka kontaknya.",
   "To open again earlier, remove this entry from the holidays.":
     "Untuk buka lebih awal, hapus entri ini dari hari libur.",
   "Token URL": "URL token",

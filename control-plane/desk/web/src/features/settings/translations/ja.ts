@@ -2,6 +2,23 @@
 import type { catalogue as es } from "./es";
 
 export const catalogue: typeof es = {
+  "A contact with the same address": "同じアドレスの連絡先",
+  "A conversation that could not be changed": "変更できなかった会話",
+  "A conversation that may quote the person": "本人の発言が引用されている可能性のある会話",
+  "A market pack sets a country's recording notice and retention. It needs legal review.":
+    "マーケットパックは、国ごとの録音告知と保存期間を設定します。法務の確認が必要です。",
+  "A message that names the person": "本人に言及しているメッセージ",
+  "A message that quotes the person": "本人の発言を引用しているメッセージ",
+  "Call back when a failure drops a call": "障害で通話が切れたらかけ直す",
+  "Contact id, or user's e-mail": "連絡先ID、またはユーザーのメール",
+  "Further messages may name the person.":
+    "他にも本人に言及しているメッセージがある可能性があります。",
+  "Goals, teams and leave": "目標、チーム、休暇",
+  "Mesh records": "メッシュのレコード",
+  "No market pack applies": "適用中のマーケットパックはありません",
+  "No system is connected": "接続中のシステムはありません",
+  "Nobody has been erased": "消去履歴はありません",
+  "Reconnected: {0}": "再接続：{0}",
   '"Yes" must be the good answer.': "「はい」が望ましい回答になるようにしてください。",
   "* stands for all of them.": "*はすべてを表します。",
   "0 ends the lead.": "0にするとリードを終了します。",
@@ -677,6 +694,7 @@ export const catalogue: typeof es = {
   "Reports can be sent once an administrator has added an e-mail channel.":
     "管理者がメールチャネルを追加すると、レポートを送信できます。",
   "Request to the supervisor": "スーパーバイザーへの依頼",
+  "Requested by": "依頼者",
   Requests: "リクエスト",
   "Requests for a person": "有人対応を求める表現",
   "Requests to cancel": "キャンセルを求める表現",
@@ -728,6 +746,8 @@ export const catalogue: typeof es = {
   "Save as a draft": "下書きとして保存",
   "Save as a test": "テストとして保存",
   "Save my version": "自分のバージョンを保存",
+  "Save one to change its vocabulary, triggers and phrases.":
+    "保存すると、語彙、トリガー、フレーズを変更できます。",
   "Save report": "レポートを保存",
   "Saved reports": "保存したレポート",
   Say: "伝える",
@@ -817,6 +837,7 @@ export const catalogue: typeof es = {
   "The bot answers first": "ボットが最初に応答する",
   "The bot instead: {0}": "実際のボットの動作：{0}",
   "The bot offers it when it is unsure.": "ボットが確信を持てないときに提案します。",
+  "The built-in packs apply": "組み込みのパックが適用されます",
   "The caller ID fails STIR/SHAKEN": "発信者番号がSTIR/SHAKENの検証に失敗した",
   "The caller ID is no valid number": "発信者番号が有効な番号ではない",
   "The caller ID is one of your own numbers": "発信者番号が自社の番号である",
@@ -828,6 +849,8 @@ export const catalogue: typeof es = {
   "The caller is on the block list": "発信者がブロックリストに登録されている",
   "The caller makes many short calls": "発信者が短い通話を繰り返す",
   "The check proposes its name.": "チェックを行うと名前の候補が表示されます。",
+  "The customer reaches the same agent, or keeps the place in the queue. It is a new call, which your carrier bills.":
+    "お客様は同じエージェントにつながるか、キューの順番を維持します。新しい通話のため、通信事業者の料金がかかります。",
   "The customer writes": "顧客のメッセージ",
   "The draft instead: {0}": "下書きでの動作：{0}",
   "The drafts answer the imported questions worse.":
@@ -882,6 +905,7 @@ export const catalogue: typeof es = {
   "Then go to": "次の移動先",
   "There are no alerts": "アラートはありません",
   "There are no drafts": "下書きはありません",
+  "There are no flows": "フローはありません",
   "There are no numbers yet": "番号はまだありません",
   "There are no phone menus": "電話メニューはありません",
   "There are no queues": "キューはありません",
@@ -921,6 +945,8 @@ export const catalogue: typeof es = {
   "Time limit (minutes)": "制限時間（分）",
   "Time limit (seconds)": "制限時間（秒）",
   "Times: median / 90th percentile": "時間：中央値 / 90パーセンタイル",
+  "To export or erase a person's data, open the contact.":
+    "個人データをエクスポートまたは消去するには、連絡先を開いてください。",
   "To open again earlier, remove this entry from the holidays.":
     "早めに受付を再開するには、休日からこの項目を削除してください。",
   "Token URL": "トークンURL",

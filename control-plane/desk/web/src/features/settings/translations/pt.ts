@@ -2,6 +2,22 @@
 import type { catalogue as es } from "./es";
 
 export const catalogue: typeof es = {
+  "A contact with the same address": "Um contato com o mesmo endereço",
+  "A conversation that could not be changed": "Uma conversa que não pôde ser alterada",
+  "A conversation that may quote the person": "Uma conversa que pode citar a pessoa",
+  "A market pack sets a country's recording notice and retention. It needs legal review.":
+    "Um pacote de mercado define o aviso de gravação e a retenção de um país. Ele exige revisão jurídica.",
+  "A message that names the person": "Uma mensagem que menciona a pessoa",
+  "A message that quotes the person": "Uma mensagem que cita a pessoa",
+  "Call back when a failure drops a call": "Retornar quando uma falha interromper a chamada",
+  "Contact id, or user's e-mail": "ID do contato ou e-mail do usuário",
+  "Further messages may name the person.": "Outras mensagens podem mencionar a pessoa.",
+  "Goals, teams and leave": "Metas, equipes e ausências",
+  "Mesh records": "Registros da malha",
+  "No market pack applies": "Nenhum pacote de mercado se aplica",
+  "No system is connected": "Nenhum sistema conectado",
+  "Nobody has been erased": "Ninguém teve os dados eliminados",
+  "Reconnected: {0}": "Reconectadas: {0}",
   '"Yes" must be the good answer.': "“Sim” deve ser a resposta desejável.",
   "* stands for all of them.": "* representa todos.",
   "0 ends the lead.": "0 finaliza o lead.",
@@ -698,6 +714,7 @@ export const catalogue: typeof es = {
   "Reports can be sent once an administrator has added an e-mail channel.":
     "Os relatórios poderão ser enviados quando um administrador adicionar um canal de e-mail.",
   "Request to the supervisor": "Solicitação ao supervisor",
+  "Requested by": "Solicitada por",
   Requests: "Solicitações",
   "Requests for a person": "Pedidos de atendimento humano",
   "Requests to cancel": "Pedidos para cancelar",
@@ -749,6 +766,8 @@ export const catalogue: typeof es = {
   "Save as a draft": "Salvar como rascunho",
   "Save as a test": "Salvar como teste",
   "Save my version": "Salvar minha versão",
+  "Save one to change its vocabulary, triggers and phrases.":
+    "Salve um para alterar o vocabulário, os gatilhos e as frases dele.",
   "Save report": "Salvar relatório",
   "Saved reports": "Relatórios salvos",
   Say: "Dizer",
@@ -836,6 +855,7 @@ export const catalogue: typeof es = {
   "The bot answers first": "O bot responde primeiro",
   "The bot instead: {0}": "Em vez disso, o bot: {0}",
   "The bot offers it when it is unsure.": "O bot o oferece quando está em dúvida.",
+  "The built-in packs apply": "Valem os pacotes integrados",
   "The caller ID fails STIR/SHAKEN": "O número de origem falha no STIR/SHAKEN",
   "The caller ID is no valid number": "O número de origem não é válido",
   "The caller ID is one of your own numbers": "O número de origem é um dos seus próprios números",
@@ -847,6 +867,8 @@ export const catalogue: typeof es = {
   "The caller is on the block list": "O chamador está na lista de bloqueados",
   "The caller makes many short calls": "O chamador faz muitas chamadas curtas",
   "The check proposes its name.": "A verificação sugere o nome.",
+  "The customer reaches the same agent, or keeps the place in the queue. It is a new call, which your carrier bills.":
+    "O cliente fala com o mesmo agente ou mantém o lugar na fila. É uma nova chamada, cobrada pela sua operadora.",
   "The customer writes": "O cliente escreve",
   "The draft instead: {0}": "Em vez disso, o rascunho: {0}",
   "The drafts answer the imported questions worse.":
@@ -902,6 +924,7 @@ export const catalogue: typeof es = {
   "Then go to": "Depois, ir para",
   "There are no alerts": "Não há alertas",
   "There are no drafts": "Não há rascunhos",
+  "There are no flows": "Não há fluxos",
   "There are no numbers yet": "Ainda não há números",
   "There are no phone menus": "Não há menus de URA",
   "There are no queues": "Não há filas",
@@ -941,6 +964,8 @@ export const catalogue: typeof es = {
   "Time limit (minutes)": "Tempo limite (minutos)",
   "Time limit (seconds)": "Tempo limite (segundos)",
   "Times: median / 90th percentile": "Tempos: mediana / percentil 90",
+  "To export or erase a person's data, open the contact.":
+    "Para exportar ou eliminar os dados de uma pessoa, abra o contato.",
   "To open again earlier, remove this entry from the holidays.":
     "Para reabrir antes, remova este item dos feriados.",
   "Token URL": "URL do token",

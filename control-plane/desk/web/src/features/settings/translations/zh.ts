@@ -2,6 +2,22 @@
 import type { catalogue as es } from "./es";
 
 export const catalogue: typeof es = {
+  "A contact with the same address": "地址相同的联系人",
+  "A conversation that could not be changed": "无法修改的会话",
+  "A conversation that may quote the person": "可能引用此人内容的会话",
+  "A market pack sets a country's recording notice and retention. It needs legal review.":
+    "市场包规定一个国家的录音告知和保留期限，需经法务审核。",
+  "A message that names the person": "提及此人的消息",
+  "A message that quotes the person": "引用此人内容的消息",
+  "Call back when a failure drops a call": "故障导致通话中断时回拨",
+  "Contact id, or user's e-mail": "联系人 ID 或用户邮箱",
+  "Further messages may name the person.": "可能还有其他消息提及此人。",
+  "Goals, teams and leave": "目标、团队和休假",
+  "Mesh records": "网络记录",
+  "No market pack applies": "未启用市场包",
+  "No system is connected": "尚未连接任何系统",
+  "Nobody has been erased": "尚未删除任何人的数据",
+  "Reconnected: {0}": "已重新接通：{0}",
   '"Yes" must be the good answer.': "“是”必须代表好的结果。",
   "* stands for all of them.": "* 表示全部。",
   "0 ends the lead.": "0 表示不再呼叫该线索。",
@@ -663,6 +679,7 @@ export const catalogue: typeof es = {
   "Reports can be sent once an administrator has added an e-mail channel.":
     "管理员添加邮件渠道后即可发送报表。",
   "Request to the supervisor": "发给主管的请求",
+  "Requested by": "申请人",
   Requests: "请求",
   "Requests for a person": "要求人工的说法",
   "Requests to cancel": "要求取消的说法",
@@ -714,6 +731,8 @@ export const catalogue: typeof es = {
   "Save as a draft": "保存为草稿",
   "Save as a test": "保存为测试",
   "Save my version": "保存我的版本",
+  "Save one to change its vocabulary, triggers and phrases.":
+    "保存一个即可修改其词汇、触发词和用语。",
   "Save report": "保存报表",
   "Saved reports": "已保存的报表",
   Say: "发送消息",
@@ -799,6 +818,7 @@ export const catalogue: typeof es = {
   "The bot answers first": "机器人先回复",
   "The bot instead: {0}": "机器人实际：{0}",
   "The bot offers it when it is unsure.": "机器人不确定时会提供此选项。",
+  "The built-in packs apply": "正在使用内置语言包",
   "The caller ID fails STIR/SHAKEN": "主叫号码未通过 STIR/SHAKEN 验证",
   "The caller ID is no valid number": "主叫号码无效",
   "The caller ID is one of your own numbers": "主叫号码是您自己的号码",
@@ -810,6 +830,8 @@ export const catalogue: typeof es = {
   "The caller is on the block list": "来电者在黑名单中",
   "The caller makes many short calls": "来电者频繁进行短时通话",
   "The check proposes its name.": "检查时会建议其名称。",
+  "The customer reaches the same agent, or keeps the place in the queue. It is a new call, which your carrier bills.":
+    "客户会接通同一坐席，或保留排队位置。这是一通新电话，运营商会计费。",
   "The customer writes": "客户输入",
   "The draft instead: {0}": "草稿实际：{0}",
   "The drafts answer the imported questions worse.": "草稿对已导入问题的回答变差了。",
@@ -859,6 +881,7 @@ export const catalogue: typeof es = {
   "Then go to": "然后转到",
   "There are no alerts": "没有告警",
   "There are no drafts": "没有草稿",
+  "There are no flows": "没有流程",
   "There are no numbers yet": "还没有号码",
   "There are no phone menus": "没有语音菜单",
   "There are no queues": "没有队列",
@@ -897,6 +920,8 @@ export const catalogue: typeof es = {
   "Time limit (minutes)": "时限（分钟）",
   "Time limit (seconds)": "时限（秒）",
   "Times: median / 90th percentile": "时长：中位数 / 第 90 百分位",
+  "To export or erase a person's data, open the contact.":
+    "要导出或删除某人的数据，请打开该联系人。",
   "To open again earlier, remove this entry from the holidays.":
     "如需提前开放，请从节假日中删除此条目。",
   "Token URL": "令牌 URL",

@@ -22,6 +22,10 @@ export const SETTINGS: Specs = {
     source: "mailbox",
     hint: "Without a choice, it is the one for invitations, or else the first by name.",
   },
+  reconnect_dropped_calls: {
+    label: "Call back when a failure drops a call",
+    hint: "The customer reaches the same agent, or keeps the place in the queue. It is a new call, which your carrier bills.",
+  },
   callback_hours: { label: "Calling hours", control: "week", empty: "Always" },
   callback_grace_minutes: "At any hour within (minutes)",
   callback_needs_open_queue: "Only while the queue is open",
