@@ -9,9 +9,10 @@
 
 use std::collections::BTreeMap;
 
-use proto::id::{CallId, Epoch, PopId};
+use proto::id::{CallId, PopId};
 use proto::time::{Duration, Instant};
 
+use super::own::StandbyState;
 use super::provisional::PROVISIONAL_TIMEOUT;
 use super::{Takeover, TakeoverState};
 use crate::call::Name;
@@ -20,8 +21,8 @@ use crate::resources::is_lost;
 /// Standbys forget the call after this in any case: the record that they would write grows ever longer.
 const RECORD_COPY_TIMEOUT: Duration = Duration::from_secs(3);
 const REVIEW_INTERVAL: Duration = Duration::from_millis(500);
-/// A POP that is still part of the mesh waits so many reviews for a standby. They are counted because a
-/// deadline would also pass while the process is paused.
+/// A POP that is still part of the mesh waits so many reviews for a standby that has acknowledged no checkpoint.
+/// They are counted because a deadline would also pass while the process is paused.
 const REVIEWS_MAX: u8 = 6;
 /// The CDRs of further halves are exported at once.
 const HALVES_MAX: usize = 32_768;
@@ -31,7 +32,7 @@ struct EndedHalf {
     /// A bridged half has two.
     calls: Vec<CallId>,
     /// The standbys that have not confirmed the end.
-    standbys: Vec<(PopId, Epoch)>,
+    standbys: Vec<StandbyState>,
     /// The standbys are not told yet.
     awaits_copy: bool,
     since: Instant,
@@ -99,7 +100,7 @@ impl TakeoverState {
         }
         let half = ended.halves.entry(name).or_insert_with(|| EndedHalf {
             calls: Vec::new(),
-            standbys: standbys.iter().map(|one| (one.pop.clone(), one.epoch)).collect(),
+            standbys: standbys.clone(),
             awaits_copy: false,
             since: now,
             reviews: 0,
@@ -122,8 +123,8 @@ impl TakeoverState {
         let half = self.ended.halves.get_mut(&name).filter(|half| half.awaits_copy);
         let Some(half) = half else { return };
         half.awaits_copy = false;
-        for (standby, _) in half.standbys.clone() {
-            self.forget_at(&standby, name);
+        for standby in half.standbys.clone() {
+            self.forget_at(&standby.pop, name);
         }
     }
 }
@@ -132,7 +133,7 @@ impl Takeover<'_> {
     pub(super) fn handle_end_confirmed(&mut self, standby: &PopId, name: Name) {
         let half = self.guard.ended.halves.get_mut(&name).filter(|half| !half.awaits_copy);
         let Some(half) = half else { return };
-        half.standbys.retain(|(pop, _)| pop != standby);
+        half.standbys.retain(|it| it.pop != *standby);
         if half.standbys.is_empty() {
             self.export_ended(name);
         }
@@ -158,13 +159,14 @@ impl Takeover<'_> {
         let mut settled = Vec::new();
         for (name, half) in &mut self.guard.ended.halves {
             // A standby that was lost before us has taken nothing over.
-            half.standbys.retain(|(pop, epoch)| is_fenced || !is_lost(view, pop, *epoch));
+            half.standbys.retain(|it| is_fenced || !is_lost(view, &it.pop, it.epoch));
             let age = now.since(half.since);
             if half.awaits_copy {
                 uncopied.extend((age >= RECORD_COPY_TIMEOUT).then_some(*name));
                 continue;
             }
-            half.reviews += u8::from(is_in_mesh);
+            // A standby that has the checkpoint bills the call again whenever this POP is lost.
+            half.reviews += u8::from(is_in_mesh && !half.standbys.iter().any(|it| it.kept));
             if half.standbys.is_empty() || half.reviews > REVIEWS_MAX || age >= PROVISIONAL_TIMEOUT
             {
                 settled.push(*name);

@@ -44,7 +44,7 @@ pub(super) struct OwnHalf {
     safe: super::gauge::Term,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct StandbyState {
     pub(super) pop: PopId,
     pub(super) epoch: Epoch,

@@ -174,9 +174,23 @@ fn a_standby_that_missed_the_end_of_a_call_does_not_bill_it_when_the_other_is_lo
 }
 
 #[test]
-fn a_pop_that_is_cut_off_waits_five_minutes_and_one_in_the_mesh_only_seconds() {
-    for (cut, wait_s) in [("unheard fra1; fra1 misses sin1 iad1", 300), ("fra1 misses", 7)] {
-        let mut world = after(&format!("{ANSWER}; wait 1s; mute fra1; {cut}; alice hangs up"));
+fn a_call_that_ends_long_before_its_pop_is_lost_out_of_its_standbys_reach_is_billed_once() {
+    let mut world = after(&format!("{ANSWER}; wait 1s; mute fra1; alice hangs up; bob oks"));
+    play(&mut world, "wait 40s; dies fra1; lost fra1; wait 90s");
+    world.rejoin_fra1();
+    play(&mut world, "wait 3s");
+    assert_eq!(world.billed_at().len(), 1, "{}", world.trace);
+    assert!(world.provisional.is_empty(), "{}", world.trace);
+}
+
+#[test]
+fn a_record_waits_five_minutes_unless_its_pop_is_in_the_mesh_and_no_standby_has_the_call() {
+    for (cut, wait_s) in [
+        (format!("{ANSWER}; wait 1s; mute fra1"), 300),
+        (format!("mute fra1; {ANSWER}; wait 1s; unheard fra1; fra1 misses sin1 iad1"), 300),
+        (format!("mute fra1; {ANSWER}; wait 1s"), 7),
+    ] {
+        let mut world = after(&format!("{cut}; alice hangs up"));
         play(&mut world, &format!("wait {}s", wait_s - 2));
         assert!(world.billed_at().is_empty(), "{cut}");
         play(&mut world, "wait 2s");
