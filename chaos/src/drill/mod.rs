@@ -4,6 +4,7 @@
 //! - `runner` builds the mesh in the lab, places the calls, does it, and watches;
 //! - `menus` does the same for callers who are in a menu, `queues` for those in a queue, and `rooms`
 //!   for calls with more than two parties;
+//! - `reconnect` does it for customers whom desk calls back;
 //! - `domains` adds whole contact centres to the calls of `runner`;
 //! - [`figures`] turns packet arrivals into audio gaps and percentiles, [`verdict`] compares them with
 //!   the targets; both are pure;
@@ -31,6 +32,7 @@ mod menus;
 mod pairs;
 mod phones;
 mod queues;
+mod reconnect;
 mod recordings;
 mod records;
 mod removal;
@@ -68,13 +70,14 @@ macro_rules! built_in {
 }
 
 /// The drills that are compiled in: name, text.
-const BUILT_IN: [(&str, &str); 45] = built_in! {
+const BUILT_IN: [(&str, &str); 46] = built_in! {
     "app-host-kill" "app-kill" "app-pop-kill" "browsers-pop-kill" "browsers-pop-silent" "carriers"
     "clock-jump" "control-plane-gone" "disk-slow" "drain" "fifteen-pops" "floating-address"
     "flood" "global-day"
     "guardian-full" "link-flaps" "link-one-way" "phones-pop-kill" "pop-kill" "pop-lossy" "pop-pause"
     "pop-silent" "pop-starved" "profiles" "queue-agent-pop-kill" "queue-control-plane-gone"
-    "queue-node-kill" "queue-partition" "queue-pop-kill" "queue-region-loss" "region-isolated"
+    "queue-node-kill" "queue-partition" "queue-pop-kill" "queue-region-loss" "reconnect"
+    "region-isolated"
     "region-loss" "region-loss-leader" "region-starved" "region-unreachable" "removed-host-returns"
     "restart" "rolling-restart" "room-node-kill" "site-drain" "site-loss"
     "site-member-kill" "upgrade" "upgrade-pop-kill" "upstream-down"
@@ -185,6 +188,9 @@ pub async fn perform(drill: Drill, settings: &Settings, screen: &mut Screen) -> 
     };
     runs.sort_by_key(|(number, _)| *number);
     let runs: Vec<Run> = runs.into_iter().map(|(_, run)| run).collect();
+    if drill.load.desk.is_some() {
+        return Ok(Outcome { rows: reconnect::rows(&runs, &drill.verdict), drill, runs });
+    }
     let mut rows = verdict::rows(&runs, &drill.verdict);
     if drill.has_menu() {
         rows.extend(menus::judge::rows(&runs));
@@ -263,6 +269,9 @@ async fn lane(
         let limit = drill.abort.longer_than + SETUP_ALLOWANCE;
         let turn = turn::Turn::wait(gate).await;
         let run = tokio::time::timeout(limit, async {
+            if let Some(load) = drill.load.desk {
+                return Box::pin(reconnect::run(drill, load, &context, screen)).await;
+            }
             match drill.has_menu() {
                 true => Box::pin(menus::run(drill, &context, screen)).await,
                 false if drill.has_arrivals() => {

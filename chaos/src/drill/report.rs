@@ -166,7 +166,9 @@ fn page(outcome: &Outcome) -> String {
     headline(&mut html, outcome);
     let _ok = write!(html, "<p class='about'>{}</p>", escape(&drill.about));
     figures(&mut html, outcome);
-    charts(&mut html, outcome);
+    if outcome.runs.iter().any(|run| !run.calls.is_empty()) {
+        charts(&mut html, outcome);
+    }
     lost(&mut html, outcome);
     events(&mut html, outcome);
     html.push_str(

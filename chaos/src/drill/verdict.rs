@@ -185,15 +185,23 @@ pub fn rows(runs: &[Run], targets: &Targets) -> Vec<Row> {
         "preserved calls that could not be ended by a BYE",
         ended.filter(|c| c.bye_error.is_some()).count(),
     ));
-    let count = |of: fn(&Run) -> usize| runs.iter().map(of).sum::<usize>();
-    rows.push(none("calls without exactly one record", count(|r| r.records.len())));
-    rows.push(none("calls held by two POPs at the end", count(|r| r.twice.len())));
+    let [records, crashes] = process_rows(runs);
+    rows.push(records);
+    rows.push(none("calls held by two POPs at the end", runs.iter().map(|r| r.twice.len()).sum()));
     let stale = runs.iter().flat_map(|r| &r.calls).filter(|call| call.stale > 0);
     rows.push(none("calls disturbed by who no longer has them", stale.count()));
-    rows.push(none("processes that ended by themselves", count(|r| r.crashed.len())));
+    rows.push(crashes);
     rows.extend(targets.whole.into_iter().flat_map(|whole| super::sick::rows(runs, whole)));
     new_calls(&mut rows, runs, targets);
     rows
+}
+
+pub(super) fn process_rows(runs: &[Run]) -> [Row; 2] {
+    let count = |of: fn(&Run) -> usize| runs.iter().map(of).sum::<usize>();
+    [
+        none("calls without exactly one record", count(|r| r.records.len())),
+        none("processes that ended by themselves", count(|r| r.crashed.len())),
+    ]
 }
 
 fn new_calls(rows: &mut Vec<Row>, runs: &[Run], targets: &Targets) {

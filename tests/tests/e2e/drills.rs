@@ -411,3 +411,26 @@ fn long_a_removed_host_that_wakes_up_takes_no_caller() {
 fn long_a_flood_costs_no_caller() {
     run(async { serves_every_caller(drill::find("flood")?).await.map(drop) });
 }
+
+fn calls_customers_back(change: impl FnOnce(&str) -> String) {
+    let text = change(include_str!("../../../chaos/drills/reconnect.toml"));
+    run(async { serves_every_caller(drill::Drill::parse("reconnect", &text)?).await.map(drop) });
+}
+
+#[test]
+fn long_customers_are_called_back_if_their_carrier_refuses_the_reinvite() {
+    calls_customers_back(|text| text.replace("failover.reinvite=false", "failover.reinvite=true"));
+}
+
+#[test]
+fn long_customers_are_called_back_within_a_minute_if_the_database_fails_too() {
+    // With its default settings, Patroni promotes after about as long.
+    calls_customers_back(|text| {
+        text.replace("hang_ups = 10", "promote_after = '35s'").replace("\"10s\"", "'60s'")
+    });
+}
+
+#[test]
+fn long_callers_who_hang_up_or_vanish_are_not_called_back() {
+    calls_customers_back(|text| text.replace("hang_ups = 10", "hang_ups = 100, silent = 20"));
+}

@@ -3,6 +3,7 @@
 //! TOML, read by people first. Everything is checked when it is read, and a complaint names the
 //! file, the field, and what would be right.
 
+mod desk;
 mod domain;
 mod raw;
 
@@ -12,6 +13,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use pop_media::codec::Codec;
 
+pub use self::desk::DeskLoad;
 pub use self::domain::Domain;
 use self::raw::RawDrill;
 pub(crate) use self::raw::RawMesh;
@@ -116,6 +118,7 @@ pub struct Load {
     /// The number of a queue's agents whose phones are beside each POP.
     pub agents: BTreeMap<String, u8>,
     pub domains: Vec<Domain>,
+    pub desk: Option<DeskLoad>,
     /// Calls that come and go all the time.
     pub new: Option<NewCalls>,
     /// The POP that has no media ports beyond those of its own calls.
@@ -209,6 +212,8 @@ pub struct Targets {
     pub pop_refuses: Limits,
     /// Until a new caller of a queue talks to an agent, from the call or from the return of its POP.
     pub agent_answers: Limits,
+    /// Until the phone of a customer who was dropped while talking rings.
+    pub called_back: Limits,
 }
 
 /// Upper limits of a distribution.
@@ -243,6 +248,9 @@ impl Drill {
             }
             if drill.has_domains() {
                 drill.check_domains().context("[[load.domain]]")?;
+            }
+            if drill.load.desk.is_some() {
+                drill.check_desk().context("with [load.desk]")?;
             }
             Ok(drill)
         };

@@ -8,6 +8,7 @@ use pop_media::codec::Codec;
 use proto::identity::CHILD_SUFFIX;
 use serde::Deserialize;
 
+use super::desk::RawDeskLoad;
 use super::{
     Abort, Domain, Drill, Flow, Limits, Load, MENU, NewCalls, QUEUE, ROOM, Region, Regions, Shares,
     Targets,
@@ -85,6 +86,7 @@ struct RawLoad {
     agents: BTreeMap<String, u8>,
     #[serde(default)]
     domain: Vec<Domain>,
+    desk: Option<RawDeskLoad>,
     new: Option<RawNew>,
     full: Option<String>,
     #[serde(default)]
@@ -144,6 +146,8 @@ struct RawVerdict {
     pop_refuses: RawLimits,
     #[serde(default)]
     agent_answers: RawLimits,
+    #[serde(default)]
+    called_back: RawLimits,
 }
 
 #[derive(Deserialize, Default)]
@@ -345,6 +349,7 @@ impl RawLoad {
             phones: self.phones,
             agents: self.agents,
             domains: self.domain,
+            desk: self.desk.map(RawDeskLoad::checked).transpose().context("desk")?,
             new: new.transpose()?,
             full: self.full,
             packet_stride: if self.sparse_audio { SPARSE_STRIDE } else { 1 },
@@ -404,6 +409,7 @@ impl RawVerdict {
             desk_back: self.desk_back.checked().context("desk_back")?,
             pop_refuses: self.pop_refuses.checked().context("pop_refuses")?,
             agent_answers: self.agent_answers.checked().context("agent_answers")?,
+            called_back: self.called_back.checked().context("called_back")?,
         })
     }
 }

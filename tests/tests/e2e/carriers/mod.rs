@@ -1,6 +1,7 @@
 //! Failover with carriers' own software as the trunk. Anna is at fra1, and Bert is a subscriber of the carrier at
 //! iad1. Each calls the other, iad1 is drained or killed, and Bert hangs up both calls.
 
+mod centre;
 mod pair;
 
 use std::any::Any;
@@ -75,6 +76,8 @@ enum Transport {
 #[derive(Clone, Copy, PartialEq)]
 enum Pops {
     Single,
+    /// A single POP whose calls the carrier does not follow, though fra1 may place new ones.
+    Unmoved,
     Pair,
 }
 
@@ -102,7 +105,16 @@ struct Stage {
 
 impl Stage {
     async fn start(software: Software, transport: Transport, pops: Pops) -> Result<Self> {
-        let scene = start_mesh(transport, pops).await?;
+        Self::start_with(software, transport, pops, |_| {}).await
+    }
+
+    async fn start_with(
+        software: Software,
+        transport: Transport,
+        pops: Pops,
+        change: fn(&mut Topology),
+    ) -> Result<Self> {
+        let scene = start_mesh(transport, pops, change).await?;
         let mesh = &scene.mesh;
         let site = mesh.site("iad1")?;
         let subscriber = SocketAddr::new(beside(site.carrier), SIP_PORT);
@@ -117,7 +129,7 @@ impl Stage {
             .with("pops", pop_addresses(mesh).join(","))
             .with("encryption", encryption)
             .with("profile", profile)
-            .with("reinvites", if pops == Pops::Pair { "refused" } else { "relayed" })
+            .with("reinvites", if pops == Pops::Single { "relayed" } else { "refused" })
             .with("subscriber", subscriber);
         let dir = mesh.dir();
         let (log, processes): (_, Box<dyn Any>) = match software {
@@ -214,7 +226,7 @@ fn pop_addresses(mesh: &Mesh) -> Vec<String> {
 }
 
 /// As the carriers' guide asks, each certificate has every name that the carrier dials.
-async fn start_mesh(transport: Transport, pops: Pops) -> Result<Scene> {
+async fn start_mesh(transport: Transport, pops: Pops, change: fn(&mut Topology)) -> Result<Scene> {
     let mut plan = Topology::three_regions(&bin_dir()?);
     plan.control.truncate(1);
     plan.pops.truncate(2);
@@ -223,6 +235,7 @@ async fn start_mesh(transport: Transport, pops: Pops) -> Result<Scene> {
         plan.pairs.push(["iad1".into(), "iad2".into()]);
     }
     plan.sip_tls = transport == Transport::Tls;
+    change(&mut plan);
     let mesh = Mesh::prepare(&plan)?;
     let addresses = pop_addresses(&mesh);
     for site in mesh.sites() {
@@ -235,8 +248,11 @@ async fn provision(scene: &Scene, transport: Transport, pops: Pops) -> Result<()
     let mut revision = 0;
     for (pop, prefix) in [("fra1", "4930"), ("iad1", "1202")] {
         let host = scene.carrier(pop)?;
-        let is_paired = pop == "iad1" && pops == Pops::Pair;
-        let names = if is_paired { "iad1,iad2" } else { pop };
+        let names = match (pop, pops) {
+            ("iad1", Pops::Pair) => "iad1,iad2",
+            ("iad1", Pops::Unmoved) => "iad1,fra1",
+            _ => pop,
+        };
         // On loopback, the carrier's connections come from 127.0.0.1.
         let mut put = format!(
             "trunks put carrier-{pop} --pop {names} --accepts * --host {host} \
@@ -247,7 +263,7 @@ async fn provision(scene: &Scene, transport: Transport, pops: Pops) -> Result<()
             put += ",127.0.0.1 --transport tls --srtp required";
             put += &format!(" --set tls.roots=@{}", roots.display());
         }
-        if is_paired {
+        if pop == "iad1" && pops != Pops::Single {
             put += " --set failover.reinvite=false";
         }
         scene.mesh.meshctl_line(&put).await?;

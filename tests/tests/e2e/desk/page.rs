@@ -25,7 +25,7 @@ pub(super) const PAGES: [[&str; 4]; 12] = [
     ["account", "/account", "Authenticator app", "Authenticator app"],
 ];
 
-pub(super) async fn open(browser: &Browser, link: &str) -> Result<Page> {
+pub(crate) async fn open(browser: &Browser, link: &str) -> Result<Page> {
     let page = console::open(browser, link).await?;
     load_axe(&page).await?;
     Ok(page)
