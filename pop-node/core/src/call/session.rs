@@ -34,6 +34,8 @@ pub(crate) struct Session {
     pub(super) moving: Option<Box<Move>>,
     /// The other half is out of reach until then, or lost.
     pub(super) orphaned: Option<Instant>,
+    /// When to check whether a peer that has sent no media since its move is in a queue.
+    pub(super) unheard_until: Option<Instant>,
     /// The callee was rung for an urgent order.
     pub(super) is_urgent: bool,
 }
@@ -59,6 +61,7 @@ impl Session {
             mismatch: None,
             moving: None,
             orphaned: None,
+            unheard_until: None,
             is_urgent: false,
         }
     }
@@ -79,6 +82,7 @@ impl Session {
     pub(super) fn deadline(&self) -> Option<Instant> {
         let own = earlier(self.exchange.deadline(), self.liveness.deadline());
         let own = earlier(own, earlier(self.realign_at(), self.silent_at()));
+        let own = earlier(own, self.unheard_until);
         earlier(own, earlier(self.moving_at(), self.orphaned))
     }
 
@@ -217,6 +221,8 @@ impl Session {
             self.realign(turn)
         } else if is_due(self.orphaned) {
             self.end(EndCause::LinkLost, Status::SERVICE_UNAVAILABLE, turn)
+        } else if is_due(self.unheard_until) {
+            self.end_if_queued(turn)
         } else {
             self.check_liveness(turn)
         }
@@ -345,6 +351,14 @@ impl Session {
             self.report_end_of_move(Status::REQUEST_TERMINATED, turn);
         }
         turn.finish(cause, Status::OK);
+        // The peer would accept a BYE from the pair's address, and so end the call that the partner has saved.
+        let partner = turn.resources.config.partner.as_ref();
+        if matches!(cause, EndCause::LinkLost | EndCause::PeerVanished | EndCause::SessionExpired)
+            && partner.is_some_and(|id| turn.resources.is_out_of_reach(id))
+            && turn.may_be_at_partner()
+        {
+            return State::Over;
+        }
         // Only the first INVITE holds a BYE back: later ones change no dialog (RFC 3261 §15).
         let unacknowledged = self.exchange.first_unacknowledged();
         ending::end(self.dialog, unacknowledged, bye_reason, turn)

@@ -16,9 +16,14 @@ use crate::resources::phones::{Account, Aor, Binding, Origin};
 const GRACE: Duration = Duration::from_secs(120);
 
 impl Registrar<'_> {
-    /// Returns the home that would adopt the bindings of `holder`.
+    /// Returns the home that would adopt the bindings of `holder`. Its partner comes first, because the phones' NATs
+    /// are open for their common address.
     pub(super) fn standby<'a>(&self, homes: &'a [PopId], holder: &PopId) -> Option<&'a PopId> {
-        homes.iter().find(|home| *home != holder && !self.resources.is_out_of_reach(home))
+        let view = &self.resources.view;
+        let others = homes.iter().filter(|home| *home != holder && !view.is_standby(home));
+        others
+            .filter(|home| !self.resources.is_out_of_reach(home))
+            .min_by_key(|home| view.pop(home).is_none_or(|pop| pop.partner != holder.as_str()))
     }
 
     pub(super) fn adopt(&mut self, name: &Aor, account: &mut Account, homes: &[PopId]) {
@@ -48,8 +53,9 @@ impl Registrar<'_> {
     }
 
     fn take_back(&self, copy: &Binding, account: &Account) -> Option<Binding> {
-        let origin =
-            copy.origin.as_ref().filter(|origin| origin.pop == self.resources.config.id)?;
+        let own = &self.resources.config.id;
+        let origin = copy.origin.as_ref().filter(|_| !self.resources.view.is_standby(own));
+        let origin = origin.filter(|origin| origin.pop == *own)?;
         let flow = self.resources.direct_phone_flow(origin.remote)?;
         account.held().all(|one| one.device != copy.device).then(|| held_on(flow, copy))
     }

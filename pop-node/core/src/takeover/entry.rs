@@ -10,7 +10,9 @@ use super::TakeoverState;
 use super::adopt::is_urgent;
 use super::drain::HandoverState;
 use crate::call::{Arrival, Call, Calls, Half, Input, Name, Phase, TakeoverHooks, TakeoverInput};
-use crate::resources::{CallKey, CallStream, EndCause, Limits, Refusal, Resources, StreamEvent};
+use crate::resources::{
+    CallKey, CallStream, EndCause, Limits, Refusal, Resources, StreamEvent, is_lost,
+};
 
 /// The [`TakeoverState`], with the state it borrows for one event.
 pub(crate) struct Takeover<'a> {
@@ -137,7 +139,13 @@ impl<'a> Takeover<'a> {
         let view = &self.resources.view;
         let kept = |call: &Call| {
             let name = Name::of(&call.half);
-            guard.is_kept(name, view) || guard.waiting.contains_key(&name) || call.is_others(own)
+            // A partner that was cut off with this POP has dropped its checkpoints to register again.
+            let has_dropped =
+                |(pop, epoch)| guard.same_side.contains(pop) && is_lost(view, pop, epoch);
+            let is_dropped = self.resources.is_standby && guard.holders(name).all(has_dropped);
+            guard.is_kept(name, view) && !is_dropped
+                || guard.waiting.contains_key(&name)
+                || call.is_others(own)
         };
         let leaving = self.calls.iter().filter(|(key, _)| !retained.contains(key));
         let calls: Vec<(CallKey, bool)> = leaving.map(|(key, call)| (*key, kept(call))).collect();

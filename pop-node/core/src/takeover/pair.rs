@@ -22,6 +22,8 @@ use crate::resources::{AddressCommand, PopCommand, Resources};
 
 /// If the sockets are not open by then, the partner's calls are passed to their next standbys.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Without other standbys, they wait until the watchdog has ended a partner that hangs with the same ports.
+const LAST_OPEN_TIMEOUT: Duration = Duration::from_secs(45);
 /// Calls that ring end in a move, so a planned one waits at most this long for a moment without any.
 const RINGING_TIMEOUT: Duration = Duration::from_secs(30);
 /// A process that stops leaves this much of its time to the control plane.
@@ -112,7 +114,11 @@ impl Takeover<'_> {
         let role = &mut self.guard.pair.role;
         match *role {
             Role::Standby if is_current => {
-                *role = Role::Opening(Some(now + OPEN_TIMEOUT));
+                let is_paired =
+                    |id: &PopId| *id == config.id || Some(id) == config.partner.as_ref();
+                let has_others = view.pops().any(|(id, pop)| !pop.fenced && !is_paired(id));
+                let timeout = if has_others { OPEN_TIMEOUT } else { LAST_OPEN_TIMEOUT };
+                *role = Role::Opening(Some(now + timeout));
                 self.resources.command(PopCommand::FloatingAddress(AddressCommand::Open));
             }
             Role::Standby => {}
@@ -138,8 +144,12 @@ impl Takeover<'_> {
         let own = self.resources.view.pop(&self.resources.config.id);
         let epoch = self.resources.config.epoch.0;
         let is_over = own.is_some_and(|own| own.epoch > epoch || own.fenced && own.epoch == epoch);
-        if is_over && self.guard.registered {
+        if (is_over || self.resources.is_revoked) && self.guard.registered {
             self.leave_calls(true, now);
+            if !is_over {
+                // Should the revocation end, the partner gets the calls with the new epoch.
+                self.resources.command(PopCommand::FloatingAddress(AddressCommand::Yield));
+            }
         }
         let left = self.calls.iter().filter(|(_, call)| call.phase() != Phase::Ending);
         for key in Vec::from_iter(left.map(|(key, _)| *key)) {

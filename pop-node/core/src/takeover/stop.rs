@@ -71,6 +71,7 @@ impl Takeover<'_> {
         self.guard.stop_at = Some(now + ROUND);
         // Only adopted halves are moved on, or get their BYE and record.
         self.adopt_all(now);
+        self.yield_address(now);
         let round = match self.guard.stop? {
             Stop::Draining { until } if until <= now || !self.is_worth_waiting(now) => {
                 self.guard.stop = Some(Stop::Ending { until: now + ENDING });

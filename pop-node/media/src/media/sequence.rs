@@ -3,7 +3,7 @@
 //! RFC 3550 lets a new SSRC begin anywhere. Debian's Asterisk ignores the SSRC when it transcodes, and drops
 //! every packet whose number is up to 2^15 below the last one, which can be eleven minutes of audio.
 
-use proto::time::Instant;
+use proto::time::{Duration, Instant};
 
 const PACKET_MS: u128 = 20;
 /// An estimate is corrected when the stream is this many packets ahead of it, or behind it.
@@ -35,6 +35,13 @@ impl SequenceEstimate {
         Self { sequence: skipped, ..self }
     }
 
+    /// Skips to zero if the number would wrap while the packets of a new SSRC may still be lost.
+    #[must_use]
+    pub fn without_wrap(self, now: Instant, loss: Duration) -> Self {
+        let wraps = self.sequence_at(now + loss) < self.sequence_at(now);
+        if wraps { Self { sequence: 0, at: now } } else { self }
+    }
+
     /// Takes the number that the stream has really reached, if the estimate is too far from it.
     pub fn correct(&mut self, sequence: u16, now: Instant) {
         let lead = sequence.wrapping_sub(self.sequence_at(now)).cast_signed();
@@ -60,6 +67,13 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_stream_that_may_be_lost_for_30_s_neither_wraps_in_them_nor_goes_back(sequence in 63_000_u16..) {
+            let now = Instant::from_millis(0);
+            let first = SequenceEstimate { sequence, at: now }.without_wrap(now, Duration::from_secs(30)).sequence;
+            prop_assert!(first.checked_add(1_500).is_some() && (0..=1_500).contains(&distance(sequence, first)));
+        }
+
         #[test]
         fn a_successor_begins_a_little_above_a_stream_of_any_packet_rate(
             first in any::<u16>(),

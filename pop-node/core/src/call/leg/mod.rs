@@ -302,6 +302,7 @@ impl Leg {
         place: Place,
         codec: Codec,
         resources: &mut Resources,
+        now: Instant,
     ) -> bool {
         if let Some(line) = place.own_line {
             self.media.session.resume_keys(line);
@@ -309,6 +310,13 @@ impl Leg {
         let agreed = self.media.session.accept(&place.theirs).is_ok();
         if agreed {
             self.media.resumed = false;
+            if self.media.is_encrypted()
+                && let Some(streams) = &mut self.media.earlier_streams
+            {
+                let unreachable = resources.config.timing.address_move;
+                let next = self.media.sequence.after(std::mem::take(streams));
+                self.media.sequence = next.without_wrap(now, unreachable);
+            }
             self.media.keep_theirs(&place.description, resources);
             self.settle(place.theirs, codec, resources);
         }

@@ -2,7 +2,8 @@
 //! firewall may drop its RTP to this POP.
 //!
 //! In a drain the half stays its old POP's until the first packet, and goes back without one. After a failover
-//! there is no way back, so the call goes on and its record says what happened.
+//! there is no way back, so the call goes on and its record says what happened. Only a call of a queue ends, so
+//! that its centre can call the customer back.
 //!
 //! Only a peer that was sending RTP without pauses is checked. RTCP does not count: it may come only every
 //! 5 s, and from a peer whose RTP goes elsewhere. The peer is sent silence meanwhile, so that the result does
@@ -22,6 +23,7 @@ use crate::call::{Call, Calls, Half, State, TakeoverHooks, Turn};
 use crate::resources::{CallKey, EndCause, Resources};
 
 const MEDIA_TIMEOUT: Duration = Duration::from_secs(3);
+const UNHEARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The result of a handover whose peer sent no media. Any 2xx of a peer is reported as 200.
 pub(crate) const NO_MEDIA: Status = Status::new(204).unwrap();
@@ -67,6 +69,7 @@ impl Session {
         if let Some(moving) = &mut self.moving {
             moving.expects_media = false;
         }
+        self.unheard_until = None;
         if self.liveness.media.deadline().is_some() {
             self.liveness.media = MediaCheck::Passed;
             // A move that is still under way is counted when it ends.
@@ -92,7 +95,17 @@ impl Session {
         turn.resources.counters.halves_without_media += 1;
         turn.half.record.details.moved_without_media = true;
         turn.send_far(Kind::Loss(MediaLoss { moved_without_media: true, percent: 0 }));
+        self.unheard_until = Some(turn.now + UNHEARD_TIMEOUT);
         self.finish_move_if_ready(turn);
+        State::Talking(self)
+    }
+
+    pub(in crate::call) fn end_if_queued(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
+        let program = turn.half.program.as_ref();
+        if program.is_some_and(|it| it.is_queued()) && has_two_way_audio(turn.half) {
+            return self.end(EndCause::NotMoved, Status::SERVICE_UNAVAILABLE, turn);
+        }
+        self.unheard_until = program.map(|_| turn.now + UNHEARD_TIMEOUT);
         State::Talking(self)
     }
 }

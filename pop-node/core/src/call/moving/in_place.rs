@@ -51,7 +51,9 @@ impl Session {
     pub(in crate::call) fn resume_in_place(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         let place = self.moving.as_mut().and_then(|moving| moving.in_place.as_mut());
         let session = place.filter(|place| !place.leaves).and_then(|place| place.session.take());
-        if !session.is_some_and(|it| turn.half.leg.resume_in_place(it.0, it.1, turn.resources)) {
+        if !session
+            .is_some_and(|it| turn.half.leg.resume_in_place(it.0, it.1, turn.resources, turn.now))
+        {
             return self.return_to_own_address(turn);
         }
         let Some(moving) = &mut self.moving else { return State::Talking(self) };

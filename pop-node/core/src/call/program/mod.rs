@@ -243,6 +243,10 @@ impl Program {
         self.kept.parent.is_some()
     }
 
+    pub(super) fn is_queued(&self) -> bool {
+        self.kept.orders.as_ref().is_some_and(|orders| orders.verb == "Enqueue")
+    }
+
     pub(super) fn call_id(&self, half: &Half) -> CallId {
         self.kept.parent.as_ref().map_or(half.call_id, |parent| parent.name.call_id)
     }

@@ -32,7 +32,7 @@ fn leg(world: &World, at: &str, peer: &str) -> LegId {
 }
 
 /// The first packet of this peer arrives.
-fn hears(world: &mut World, at: &str, peer: &str) {
+pub(super) fn hears(world: &mut World, at: &str, peer: &str) {
     play(world, &format!("hears {at} {}", leg(world, at, peer)));
 }
 

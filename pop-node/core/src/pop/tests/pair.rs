@@ -335,6 +335,50 @@ fn a_pop_that_learns_of_its_fencing_before_its_view_does_closes_the_address_at_o
 }
 
 #[test]
+fn a_revoked_pop_leaves_its_calls_to_its_partner() {
+    let mut world = talking(LOCAL_CALL);
+    let now = world.now;
+    world.pop(&id("fra1")).set_revoked(true, now);
+    world.drain();
+    world.end_epoch("fra1", true);
+    assert!(!world.trace.contains("BYE"), "{}", world.trace);
+    world.hear_all("iad1");
+    assert_eq!(world.bill("bob"), "iad1");
+}
+
+#[test]
+fn a_pop_that_is_cut_off_sends_no_bye_from_the_address_that_its_partner_may_have() {
+    let mut world = talking(SRTP_CALL);
+    play(
+        &mut world,
+        "unheard fra1; mute fra1; fra1 misses sin1 iad1; wait 5s; link down; wait 120s",
+    );
+    assert_eq!(world.pops[&id("fra1")].active_calls(), 0, "{}", world.trace);
+    assert!(!world.trace.contains("fra1 -> alice: BYE"), "{}", world.trace);
+}
+
+#[test]
+fn a_pop_without_calls_moves_the_address_when_it_stops() {
+    let mut world = World::pair(|_| {});
+    play(&mut world, "wait 1s; stops fra1; wait 100ms");
+    assert!(world.yielding.contains(&id("fra1")), "{}", world.trace);
+    assert!(!world.pops[&id("fra1")].is_stopped());
+}
+
+#[test]
+fn calls_wait_for_the_ports_of_a_partner_that_hangs_if_no_other_pop_could_take_them() {
+    let mut world = talking(LOCAL_CALL);
+    play(&mut world, "dies sin1; lost sin1; wait 1s; dies fra1; taken 5060 5060");
+    world.end_epoch("fra1", true);
+    play(&mut world, "wait 31s");
+    world.taken.clear();
+    world.move_address(&id("iad1"), AddressCommand::Open);
+    world.drain();
+    world.hear_all("iad1");
+    assert_eq!(world.bill("bob"), "iad1");
+}
+
+#[test]
 fn an_heir_keeps_a_call_that_follows_no_reinvite_when_the_lost_pop_returns() {
     let mut world = World::new();
     set(&mut world, "alice", "failover.reinvite=false");

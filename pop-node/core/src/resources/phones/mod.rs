@@ -139,9 +139,11 @@ impl Resources {
     pub(crate) fn is_usable(&self, binding: &Binding) -> bool {
         match &binding.holder {
             Some(Holder { pop, epoch }) => {
-                !self.is_out_of_reach(pop) && !is_lost(&self.view, pop, *epoch)
+                !self.is_out_of_reach(pop)
+                    && !is_lost(&self.view, pop, *epoch)
+                    && !self.view.is_standby(pop)
             }
-            None => !binding.is_closed,
+            None => !binding.is_closed && !self.view.is_standby(&self.config.id),
         }
     }
 

@@ -1,7 +1,7 @@
 //! What a node is told of a call that ends against the will of its parties.
 
 use super::*;
-use crate::pop::tests::moves::set;
+use crate::pop::tests::moves::{hears, set};
 
 const POP_LOST: &str = "killed fra1; lost fra1";
 const REGION_LOST: &str = "killed fra1; killed fra1--apps; killed near; lost fra1";
@@ -52,6 +52,32 @@ fn a_caller_who_has_followed_and_then_falls_silent_was_not_dropped() {
         story.world.wait(Duration::from_secs(3_600));
         assert!(story.world.nodes.has_ended);
         assert!(!["not_moved", "shutdown"].contains(&&*story.world.nodes.end_reason));
+    }
+}
+
+#[test]
+fn only_a_queued_call_ends_if_its_caller_sends_no_media_after_a_failover() {
+    for (verb, is_late, reason) in
+        [("Enqueue", false, "not_moved"), ("Enqueue", true, ""), ("Dial", false, "")]
+    {
+        for mut story in stories() {
+            let orders = story.world.nodes.orders.clone().unwrap();
+            story.order(CallProgram { verb: verb.into(), ..orders });
+            hears(&mut story.world, "fra1", "alice");
+            story.play(&format!("wait 1000ms; {POP_LOST}; wait 12000ms"));
+            assert!(!story.world.nodes.has_ended);
+            if is_late {
+                let at = story
+                    .world
+                    .pops
+                    .iter()
+                    .find(|(_, pop)| pop.counters().halves_without_media > 0);
+                let at = at.unwrap().0.to_string();
+                hears(&mut story.world, &at, "alice");
+            }
+            story.play("wait 2000ms");
+            assert_eq!(story.world.nodes.end_reason, reason, "{verb}");
+        }
     }
 }
 

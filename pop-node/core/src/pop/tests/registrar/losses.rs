@@ -199,3 +199,21 @@ fn a_phone_hangs_up_at_a_standby_that_has_not_adopted_its_half_yet() {
     office.play("desk hangs up");
     assert!(office.0.trace.contains("iad1 -> desk: 200 to BYE"), "{}", office.0.trace);
 }
+
+#[test]
+fn a_phone_is_reached_through_the_partner_when_its_pop_has_become_the_standby() {
+    let mut office = Office::new();
+    office.plug_in("desk", "desk", "sin1").is_absent = true;
+    office.register("desk");
+    office.play("wait 1s");
+    office.0.declare("iad1", |pop| pop.partner = "sin1".into());
+    office
+        .0
+        .declare("sin1", |pop| (pop.partner, pop.standby, pop.epoch) = ("iad1".into(), true, 2));
+    let now = office.0.now;
+    office.pop("sin1").set_epoch(Epoch(2), now);
+    office.play("wait 2s; alice calls +4930555021 pcmu; wait 100ms");
+    let invite = office.got("desk", &Method::Invite);
+    let via = invite.headers.via().unwrap();
+    assert_eq!(via.host.to_string(), listener("iad1").ip().to_string(), "{}", office.0.trace);
+}
