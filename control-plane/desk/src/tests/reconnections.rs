@@ -186,7 +186,7 @@ async fn a_customer_who_calls_first_gets_the_agent_and_counts_once(site: Site) {
     assert_eq!(figures(&site, names).await, json!([1, 1, 1, 0, 1]));
 
     // desk learns of the new call before it learns of the drop.
-    site.receive(&call(4, OTHER_PHONE, now(), &json!({}))[..1]).await;
+    site.receive(&call(4, OTHER_PHONE, now() - 30 * SECOND, &json!({}))[..1]).await;
     site.receive(&dropped(3, OTHER_PHONE, &json!({}))).await;
     assert_eq!(due_after(&site, 3).await, [""; 0]);
 }

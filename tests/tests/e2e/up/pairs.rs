@@ -132,6 +132,35 @@ fn a_single_server_behind_nat_keeps_its_calls_through_a_crash_and_an_upgrade() {
 }
 
 #[test]
+fn long_an_upgrade_of_a_single_server_interrupts_srtp_calls_for_half_a_second_at_most() {
+    const CALLS: usize = 40;
+    let name = "up::pairs::long_an_upgrade_of_a_single_server_interrupts_srtp_calls_for_half_a_second_at_most";
+    run_apart(name, async {
+        let server = Server::start("--partner")?;
+        server.host.run(&format!(
+            "meshctl trunks put pbx --pop host1 --host {PBX} --source {PBX} --may-call any --srtp required"
+        ))?;
+        for _ in 0..CALLS {
+            let dial = Dial::new(format!("{PUBLIC}:5060").parse()?, NUMBER, CUSTOMER, Codec::Pcma);
+            server.pbx.dial(Dial { srtp: true, ..dial });
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        let all_hear = async || {
+            tokio::try_join!(all_hear(&server.pbx, CALLS), all_hear(&server.carrier, CALLS))
+        };
+        all_hear().await?;
+        server.upgrade("--no-backup")?;
+        all_hear().await?;
+        let sides = server.pbx.live().into_iter().chain(server.carrier.live());
+        let gap = sides.map(|side| side.longest_gap).max().unwrap_or_default();
+        println!("measured: the longest gap: {gap:?}");
+        hang_up(&server.pbx, &server.carrier).await?;
+        ensure!(gap <= Duration::from_millis(500), "{gap:?}");
+        Ok(())
+    });
+}
+
+#[test]
 fn long_a_server_gains_a_partner_is_upgraded_and_restored_and_loses_it() {
     run_apart(
         "up::pairs::long_a_server_gains_a_partner_is_upgraded_and_restored_and_loses_it",

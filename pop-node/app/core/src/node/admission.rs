@@ -63,6 +63,9 @@ impl Node {
         if !self.shared.may_run(&program.app_id, &self.shared.config.id) {
             return Err("outside_domain");
         }
+        if program.is_ending && self.ended_calls.get(call).is_some_and(|it| !it.may_have_moved) {
+            return Err("ended");
+        }
         let saved = program.kept.as_ref().map(|saved| SavedCall::read(&saved.state));
         let saved = saved.transpose().map_err(|_| "bad_message")?;
         if let Some(half) = self.calls.get(&call).and_then(|key| self.halves.get(key)) {
@@ -79,7 +82,7 @@ impl Node {
             }
             self.change(key, now, |half, _| half.has_moved = true);
         }
-        if self.is_full() {
+        if self.is_full() && !program.is_ending {
             return Err("overload");
         }
         let app = match self.shared.view.app(&program.app_id) {

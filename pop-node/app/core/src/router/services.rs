@@ -14,7 +14,7 @@ use super::protocol::{Error, Put};
 use super::roster::AGENTS_MAX;
 use super::sockets::{Client, SocketId};
 use super::tickets::{Ending, Entry, Holder, ServiceTicket};
-use crate::centre::{Ticket, TicketKind, TransferTarget, to_json};
+use crate::centre::{Order, Ticket, TicketKind, TransferTarget, to_json};
 
 pub(super) const NOT_OWNER: Error =
     Error::Forbidden("the ticket belongs to another service or to a call");
@@ -150,7 +150,14 @@ impl Router {
         code: Option<String>,
     ) -> Result<(), Error> {
         self.check_owner(client, id)?;
-        if self.tickets.get(id).is_some_and(|entry| matches!(entry.holder, Holder::Program(_))) {
+        if let Some(entry) = self.tickets.get(id)
+            && let Holder::Program(link) = entry.holder
+        {
+            // With `once`, the end of the offer is the end of the ticket.
+            let is_once = entry.service.as_ref().is_some_and(|service| service.is_once);
+            if let Some(offer) = entry.offer().filter(|_| is_once).map(|offer| offer.number) {
+                self.send_order(link, id, Order::Withdraw { offer });
+            }
             return Err(Error::Conflict("the call-back is being dialled"));
         }
         self.change_ticket(id, |router, entry| {

@@ -102,7 +102,7 @@ impl Session {
 
     pub(in crate::call) fn end_if_queued(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         let program = turn.half.program.as_ref();
-        if program.is_some_and(|it| it.is_queued()) && has_two_way_audio(turn.half) {
+        if program.is_some_and(|it| it.may_be_called_back()) && has_two_way_audio(turn.half) {
             return self.end(EndCause::NotMoved, Status::SERVICE_UNAVAILABLE, turn);
         }
         self.unheard_until = program.map(|_| turn.now + UNHEARD_TIMEOUT);

@@ -37,11 +37,10 @@ impl Session {
             return self.handle_place_timeout(turn);
         }
         let follows = turn.resources.view.trunk(&turn.half.leg.trunk).is_none_or(follows_reinvite);
-        if !follows && moving.from != turn.resources.config.id && !turn.half.is_test {
+        let stays = !follows && moving.from != turn.resources.config.id && !turn.half.is_test;
+        if stays && moving.is_requested {
             // A POP whose view lacks the option may ask. 404 tells it that the peer was not re-INVITEd.
-            let status =
-                if moving.is_requested { Status::NOT_FOUND } else { Status::SERVICE_UNAVAILABLE };
-            return self.fail_move(EndCause::NotMoved, status, turn);
+            return self.fail_move(EndCause::NotMoved, Status::NOT_FOUND, turn);
         }
         if moving.aborted {
             return self.fail_move(EndCause::TakeoverAborted, Status::SERVICE_UNAVAILABLE, turn);
@@ -65,6 +64,10 @@ impl Session {
                 self.liveness.await_reinvite(moving.expected_turn, turn);
             }
             return State::Talking(self);
+        }
+        // Such calls end at the trunk's rate, which so also paces their call-backs.
+        if stays {
+            return self.fail_move(EndCause::NotMoved, Status::SERVICE_UNAVAILABLE, turn);
         }
         if moving.first_try.replace(first_try).is_none() {
             moving.silent_at = Some(turn.now + SILENCE_TIMEOUT);

@@ -75,10 +75,11 @@ impl SavedProgram {
             stream: resources.ids.new_stream_id().0,
             ..Media::default()
         };
-        let setup = CallSetup {
+        let mut setup = CallSetup {
             media: Some(media),
             ..self.to_resumption(call_id, record, Some(age_ms(answered, now)), resources)
         };
+        setup.program.iter_mut().for_each(|program| program.is_ending = true);
         let key = resources.ids.new_key();
         let link = resources.open_stream(key, node);
         resources.send(&link, Kind::Setup(Box::new(setup)));

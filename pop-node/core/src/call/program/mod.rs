@@ -150,6 +150,7 @@ impl SavedProgram {
             kept: self.orders.clone(),
             outcome: self.outcome.clone(),
             answered_ms,
+            is_ending: false,
         })
     }
 
@@ -243,8 +244,9 @@ impl Program {
         self.kept.parent.is_some()
     }
 
-    pub(super) fn is_queued(&self) -> bool {
-        self.kept.orders.as_ref().is_some_and(|orders| orders.verb == "Enqueue")
+    pub(super) fn may_be_called_back(&self) -> bool {
+        !self.kept.caller.withheld
+            && self.kept.orders.as_ref().is_some_and(|orders| orders.verb == "Enqueue")
     }
 
     pub(super) fn call_id(&self, half: &Half) -> CallId {

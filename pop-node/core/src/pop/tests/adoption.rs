@@ -71,6 +71,18 @@ fn a_takeover_slows_down_while_sip_messages_queue_up() {
 }
 
 #[test]
+fn calls_of_a_carrier_that_follows_no_reinvite_end_at_its_rate() {
+    let mut world = talking(LOCAL, 40);
+    for setting in ["failover.reinvite=false", "failover.invites_per_second=10"] {
+        super::moves::set(&mut world, "alice", setting);
+    }
+    play(&mut world, "dies fra1, lost fra1, wait 2s");
+    assert!((1..25).contains(&alice_got(&world, &Method::Bye)), "{}", world.trace);
+    play(&mut world, "wait 12s");
+    assert_eq!([Method::Invite, Method::Bye].map(|it| alice_got(&world, &it)), [0, 40]);
+}
+
+#[test]
 fn an_heir_answers_the_peer_of_a_queued_half() {
     for (request, response) in
         [("alice hangs up", "200 to BYE"), ("alice reinvites pcmu", "491 to INVITE")]

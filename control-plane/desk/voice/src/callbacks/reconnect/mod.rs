@@ -36,8 +36,9 @@ const FIRST_DELAY: Duration = Duration::from_secs(3);
 const TALK_LIFETIME: Duration = Duration::from_mins(2);
 /// A customer who was waiting needs the time to reach the head of the queue.
 const WAIT_LIFETIME: Duration = Duration::from_mins(30);
-/// A customer may notice the failure, and call again, so long before the mesh reports it.
-const REPORT_DELAY: Duration = Duration::from_secs(10);
+/// A customer may notice the failure, and call again, so long before the mesh reports it. That waits for a carrier
+/// that ignores the re-INVITE.
+const REPORT_DELAY: Duration = Duration::from_mins(1);
 /// The largest head start, which leads to the head of the queue.
 const HEAD_START_MAX_S: u32 = 86_400;
 
@@ -135,7 +136,9 @@ async fn handle_new_call(_: &Desk, db: &mut Db, created: &CallCreated) -> Result
 async fn yield_to_call(db: &mut Db, call: &CallId) -> Result<()> {
     let sql = "UPDATE callback SET due_at = NULL WHERE dropped_call IS NOT NULL AND due_at IS NOT NULL AND dropped_call <> $1 \
                AND EXISTS (SELECT 1 FROM call WHERE call.id = $1 AND is_outbound = 0 \
-               AND call.contact_id = callback.contact_id AND started_at + $2 > dropped_at) RETURNING dropped_call";
+               AND call.contact_id = callback.contact_id AND started_at + $2 > dropped_at \
+               AND started_at > (SELECT earlier.started_at FROM call AS earlier WHERE earlier.id = callback.dropped_call)) \
+               RETURNING dropped_call";
     let values = args![call, desk_platform::millis(REPORT_DELAY)];
     for dropped in db.all::<CallId>(sql, values).await? {
         link(db, &dropped, call).await?;

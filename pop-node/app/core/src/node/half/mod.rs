@@ -64,6 +64,8 @@ pub(crate) struct Half {
     pub(super) suspended: Option<Instant>,
     /// The program continues on another node.
     pub(super) has_moved: bool,
+    /// It was resumed only to report its end.
+    is_ending: bool,
     /// How a placed call or a guest has ended, if not by an ordinary hang-up.
     pub(super) ending: Option<GuestStage>,
     /// The key of the conference that it is a participant of at this node.
@@ -113,6 +115,7 @@ impl Half {
             last_owner: None,
             suspended: None,
             has_moved: false,
+            is_ending: false,
             ending: None,
             conference: None,
             room_check_at: Instant::ZERO,

@@ -47,6 +47,7 @@ impl Half {
             shared,
         );
         let call_program = *setup.program.unwrap_or_default();
+        self.is_ending = call_program.is_ending;
         if let Some(ago_ms) = call_program.answered_ms {
             shared.counters.resumed += u64::from(!self.record.saved.is_new_screening());
             self.note_answer(shared.unix_ms(now).saturating_sub(ago_ms));

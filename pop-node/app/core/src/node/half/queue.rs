@@ -117,6 +117,10 @@ impl Half {
             ToRouter::Remove { ticket } if self.record.may_have_moved => {
                 ToRouter::Release { ticket }
             }
+            ToRouter::Put { mut ticket } => {
+                ticket.is_ending |= self.is_ending;
+                ToRouter::Put { ticket }
+            }
             message => message,
         };
         if let ToRouter::Remove { ticket: removed } = &message {

@@ -258,6 +258,28 @@ fn a_node_that_resumes_a_call_only_to_end_it_reports_who_has_lost_it() {
 }
 
 #[test]
+fn a_call_that_has_ended_is_neither_offered_nor_ended_again_by_a_stale_checkpoint() {
+    for node in [0, 1] {
+        let (mut world, first) = World::queued(ENQUEUE);
+        world.order(&first, offer(None));
+        let (line, mut setup) =
+            world.prepare_takeover(&first, node, outcome(1, ConnectStage::Answered, 200));
+        world.deliver(&first, Kind::Bye(CallBye::default()));
+        world.wait(1_000);
+        let Kind::Setup(resumption) = &mut setup else { unreachable!() };
+        resumption.program.as_mut().unwrap().is_ending = true;
+        let put = world.deliver(&line, setup);
+        assert!(put.is_none_or(|put| put.is_ending));
+        world.deliver(
+            &line,
+            Kind::Bye(CallBye { status: 503, reason: "dialog_lost".into(), ..<_>::default() }),
+        );
+        // Another node cannot know. Its event has the same id.
+        assert_eq!(world.events_of("ticket.ended").len(), 1 + node);
+    }
+}
+
+#[test]
 fn a_sip_address_may_name_any_user_only_at_a_browser_trunk() {
     for (address, expected) in [
         ("sip:7f3a9c@web", "sip:7f3a9c@web"),

@@ -124,6 +124,17 @@ fn a_callback_with_once_is_not_offered_again() {
 }
 
 #[test]
+fn the_offer_of_a_callback_with_once_is_withdrawn_when_its_service_removes_it() {
+    let mut scene = with_app();
+    scene.hello("desk", json!({"role": "service", "dial": ["+"]}), Value::Null);
+    scene.agent("ann", json!({}));
+    let put = json!({"type": "put", "ticket": "b", "queue": "support", "channel": "voice"});
+    scene.ok("desk", merged(put, &json!({"dial": {"to": CUSTOMER}, "once": true})));
+    scene.refused("desk", json!({"type": "remove", "ticket": "b"}), "conflict");
+    assert!(matches!(scene.orders_of("b")[..], [Order::Offer { .. }, Order::Withdraw { .. }]));
+}
+
+#[test]
 fn the_agent_of_a_dropped_call_is_kept_free_and_gets_its_reconnection_first() {
     let mut scene = Scene::plain();
     let without_wrap_up = Queue { wrap_s: Some(0), ..Queue::default() };
