@@ -7,7 +7,7 @@
 //! A standby refuses the end of a half whose POP is lost, so its confirmation proves that it will not take
 //! the half over. Should this POP be lost before all have confirmed, `provisional.rs` decides.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::id::{CallId, PopId};
 use proto::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use super::own::StandbyState;
 use super::provisional::PROVISIONAL_TIMEOUT;
 use super::{Takeover, TakeoverState};
 use crate::call::Name;
-use crate::resources::is_lost;
+use crate::resources::{CallKey, is_lost};
 
 /// Standbys forget the call after this in any case: the record that they would write grows ever longer.
 const RECORD_COPY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -29,6 +29,7 @@ const HALVES_MAX: usize = 32_768;
 
 #[derive(Debug)]
 struct EndedHalf {
+    key: CallKey,
     /// A bridged half has two.
     calls: Vec<CallId>,
     /// The standbys that have not confirmed the end.
@@ -90,8 +91,9 @@ impl TakeoverState {
         if ended.is_on && self.provisional.hold_cdr(call) {
             return true;
         }
-        let standbys = self.own.get(&name).map(|own| &own.standbys);
-        let Some(standbys) = standbys.filter(|all| !all.is_empty()) else { return false };
+        let Some(own) = self.own.get(&name).filter(|own| !own.standbys.is_empty()) else {
+            return false;
+        };
         if !ended.is_on || ended.halves.len() >= HALVES_MAX {
             return false;
         }
@@ -99,8 +101,9 @@ impl TakeoverState {
             ended.review_at = Some(now + REVIEW_INTERVAL);
         }
         let half = ended.halves.entry(name).or_insert_with(|| EndedHalf {
+            key: own.key(),
             calls: Vec::new(),
-            standbys: standbys.clone(),
+            standbys: own.standbys.clone(),
             awaits_copy: false,
             since: now,
             reviews: 0,
@@ -123,8 +126,9 @@ impl TakeoverState {
         let half = self.ended.halves.get_mut(&name).filter(|half| half.awaits_copy);
         let Some(half) = half else { return };
         half.awaits_copy = false;
+        let key = half.key;
         for standby in half.standbys.clone() {
-            self.forget_at(&standby.pop, name);
+            self.forget_at(&standby, name, key);
         }
     }
 }
@@ -134,7 +138,9 @@ impl Takeover<'_> {
         let half = self.guard.ended.halves.get_mut(&name).filter(|half| !half.awaits_copy);
         let Some(half) = half else { return };
         half.standbys.retain(|it| it.pop != *standby);
-        if half.standbys.is_empty() {
+        let (is_confirmed, key) = (half.standbys.is_empty(), half.key);
+        if is_confirmed && self.guard.list_obsolete(&self.resources.view).all(|other| other != key)
+        {
             self.export_ended(name);
         }
     }
@@ -155,6 +161,7 @@ impl Takeover<'_> {
         let view = &self.resources.view;
         let is_fenced = is_lost(view, &self.resources.config.id, self.resources.config.epoch);
         let is_in_mesh = !is_fenced && (self.guard.has_lease(now) || self.reaches_majority());
+        let obsolete = BTreeSet::from_iter(self.guard.list_obsolete(view));
         let mut uncopied = Vec::new();
         let mut settled = Vec::new();
         for (name, half) in &mut self.guard.ended.halves {
@@ -165,10 +172,11 @@ impl Takeover<'_> {
                 uncopied.extend((age >= RECORD_COPY_TIMEOUT).then_some(*name));
                 continue;
             }
-            // A standby that has the checkpoint bills the call again whenever this POP is lost.
-            half.reviews += u8::from(is_in_mesh && !half.standbys.iter().any(|it| it.kept));
-            if half.standbys.is_empty() || half.reviews > REVIEWS_MAX || age >= PROVISIONAL_TIMEOUT
-            {
+            // A standby that has a checkpoint bills the call again whenever this POP is lost.
+            let is_held = obsolete.contains(&half.key);
+            half.reviews += u8::from(is_in_mesh && !is_held);
+            let is_confirmed = half.standbys.is_empty() && !is_held;
+            if is_confirmed || half.reviews > REVIEWS_MAX || age >= PROVISIONAL_TIMEOUT {
                 settled.push(*name);
             }
         }

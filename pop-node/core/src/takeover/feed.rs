@@ -1,6 +1,6 @@
 //! Sends the checkpoints of our halves to their standbys.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use prost::Message as _;
@@ -15,7 +15,8 @@ use proto::time::{Duration, Instant, earlier};
 use super::own::{Checkpoints, ChoiceInputs, OwnHalf, StandbyState, list};
 use super::{Takeover, WINDOW, bytes_max};
 use crate::call::Name;
-use crate::resources::{CallStream, Link, Refusal, Resources};
+use crate::resources::{CallKey, CallStream, Link, Refusal, Resources};
+use crate::view::View;
 
 /// A stream that broke is opened again after this.
 const REOPEN: Duration = Duration::from_millis(500);
@@ -35,6 +36,8 @@ pub(super) struct Feed {
     gone: BTreeSet<(Name, Option<PopId>)>,
     /// Our halves whose end it has not confirmed. Should the stream break, they are `gone` again.
     unconfirmed: BTreeSet<Name>,
+    /// Of the ends that it has not confirmed, those of which it has a checkpoint. A half's name changes with each bridge.
+    obsolete: BTreeMap<Name, CallKey>,
     /// The halves that it had no room for.
     refused: BTreeSet<Name>,
     /// They take turns, so that one which it never accepts does not block the others.
@@ -208,10 +211,14 @@ impl Takeover<'_> {
         now: Instant,
     ) {
         let name = Name::read(ack.half.as_ref());
-        if let Some(name) = name.filter(|_| ack.version == 0)
-            && self.guard.feeds.get_mut(standby).is_some_and(|feed| feed.unconfirmed.remove(&name))
-        {
-            self.handle_end_confirmed(standby, name);
+        if let Some((name, feed)) = name.zip(self.guard.feeds.get_mut(standby)) {
+            let is_ended = ack.version == 0 && feed.unconfirmed.remove(&name);
+            if is_ended || ack.version != 0 && self.guard.own.contains_key(&name) {
+                feed.obsolete.remove(&name);
+            }
+            if is_ended {
+                self.handle_end_confirmed(standby, name);
+            }
         }
         let own = name.and_then(|name| self.guard.own.get_mut(&name));
         if let Some(feed) = self.guard.feeds.get_mut(standby) {
@@ -319,12 +326,19 @@ impl super::TakeoverState {
         self.pump.insert(standby.clone());
     }
 
-    pub(super) fn forget_at(&mut self, standby: &PopId, name: Name) {
-        let feed = self.feeds.entry(standby.clone()).or_default();
+    pub(super) fn forget_at(&mut self, standby: &StandbyState, name: Name, key: CallKey) {
+        let feed = self.feeds.entry(standby.pop.clone()).or_default();
+        feed.obsolete.extend(standby.kept.then_some((name, key)));
         feed.pending.remove(&name);
         feed.refused.remove(&name);
         feed.gone.insert((name, None));
-        self.pump.insert(standby.clone());
+        self.pump.insert(standby.pop.clone());
+    }
+
+    /// Lists the halves that a standby would take over, and bill, from a checkpoint that it is to forget.
+    pub(super) fn list_obsolete<'a>(&'a self, view: &'a View) -> impl Iterator<Item = CallKey> {
+        let feeds = self.feeds.iter().filter(|(id, _)| view.pop(id).is_some_and(|pop| !pop.fenced));
+        feeds.flat_map(|(_, feed)| feed.obsolete.values().copied())
     }
 
     /// A half was taken over here: those that would have done it after us need not.

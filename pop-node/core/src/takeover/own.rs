@@ -113,7 +113,7 @@ impl Takeover<'_> {
         let (had, offered_to) =
             before.map(|own| (own.standbys, own.offered_to)).unwrap_or_default();
         // Both halves of a call chose at one time: their trunks may name other POPs by now.
-        let standbys = if stay { had } else { self.standbys(name, &basis, &trunks, had) };
+        let standbys = if stay { had } else { self.standbys(name, key, &basis, &trunks, had) };
         let unchanged = unchanged.filter(|(_, before)| *before == list(&standbys));
         self.guard.version += 1;
         let version = unchanged.map_or(self.guard.version, |(version, _)| version);
@@ -146,7 +146,7 @@ impl Takeover<'_> {
             guard.past_handovers.gone.push(name);
         }
         if !guard.ended.awaits_copy(name) {
-            own.standbys.iter().for_each(|standby| guard.forget_at(&standby.pop, name));
+            own.standbys.iter().for_each(|standby| guard.forget_at(standby, name, key));
         }
     }
 
@@ -154,6 +154,7 @@ impl Takeover<'_> {
     fn standbys(
         &mut self,
         name: Name,
+        key: CallKey,
         ChoiceInputs { peer, joined, .. }: &ChoiceInputs,
         trunks: &[TrunkId],
         mut had: Vec<StandbyState>,
@@ -184,7 +185,7 @@ impl Takeover<'_> {
                 || Accepted::by_all(view, trunks, &state.pop) == Accepted::No;
         }
         for lost in had.iter().filter(|had| !standbys.iter().any(|one| one.pop == had.pop)) {
-            self.guard.forget_at(&lost.pop, name);
+            self.guard.forget_at(lost, name, key);
         }
         standbys
     }

@@ -65,3 +65,14 @@ fn a_pop_that_freezes_as_a_bridge_or_its_call_ends_doubles_no_record() {
         assert_eq!(story.finish().len(), 2, "{end}");
     }
 }
+
+#[test]
+fn a_call_that_is_bridged_and_ends_out_of_its_standbys_reach_is_not_billed_at_once() {
+    let mut story = Story::new();
+    story.world.expect_record_copies();
+    let mut story = story.enter_menu();
+    story.play("wait 1000ms; killed sin1; killed iad1");
+    story.talk_with("bob", 1);
+    story.play("alice hangs up; wait 30000ms");
+    assert_eq!((story.world.cdrs.len(), story.world.provisional.len()), (0, 2));
+}
