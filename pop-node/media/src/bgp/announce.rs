@@ -148,6 +148,8 @@ impl Announcer {
             {
                 return self.now_is;
             }
+            // When its link returns, its route must not displace that of a partner that has taken over.
+            PairPoll::Answer { has_quorum: false, .. } => Announcement::Leaving,
             PairPoll::Answer { .. } => Announcement::Announced,
         };
         self.distrusted = poll == PairPoll::Silent;
@@ -234,7 +236,7 @@ mod tests {
 
     #[test]
     fn the_address_of_a_pair_follows_the_role_at_once_but_not_a_pop_that_was_paused() {
-        use Announcement::{Announced, Withdrawn};
+        use Announcement::{Announced, Leaving, Withdrawn};
         use PairPoll::{Answer, Refused, Silent};
         let story = |polls: &[(u32, PairPoll)]| replay(polls, Announcer::update_pair);
         let sure = |state| Answer { state, has_quorum: true };
@@ -244,14 +246,17 @@ mod tests {
         let drain = [(1, standby), (1, active), (9, sure(ServiceState::Draining)), (1, standby)];
         assert_eq!(story(&drain), [(1, Withdrawn), (10, Announced), (1, Withdrawn)]);
         let crash = [(1, active), (1, Refused), (1, unsure)];
-        assert_eq!(story(&crash), [(1, Announced), (1, Withdrawn), (1, Announced)]);
-        assert_eq!(story(&[(1, active), (60, unsure)]), [(61, Announced)]);
+        assert_eq!(story(&crash), [(1, Announced), (1, Withdrawn), (1, Leaving)]);
+        assert_eq!(
+            story(&[(1, active), (60, unsure), (1, active)]),
+            [(1, Announced), (60, Leaving), (1, Announced)]
+        );
         // An announcer that starts beside a POP without a quorum leaves the address where it is.
         assert_eq!(story(&[(60, unsure)]), []);
         let paused = |then: &[_]| story(&[&[(1, active), (4, Silent)], then].concat());
         assert_eq!(paused(&[(2, unsure), (1, standby)]), [(4, Announced), (4, Withdrawn)]);
         assert_eq!(paused(&[(1, active)]), [(4, Announced), (1, Withdrawn), (1, Announced)]);
-        assert_eq!(paused(&[(6, unsure)]), [(4, Announced), (6, Withdrawn), (1, Announced)]);
+        assert_eq!(paused(&[(6, unsure)]), [(4, Announced), (6, Withdrawn), (1, Leaving)]);
     }
 
     #[test]

@@ -44,6 +44,7 @@ pub async fn run(admin: SocketAddr, mover: Mover) -> Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut ended = matches!(mover, Mover::Router(Router::ExaBgp(_), _)).then(input_ended);
+    let has_preferences = matches!(mover, Mover::Router(..));
     let clock = Clock::start();
     let orders = watch::Sender::new(Order::default());
     let (mut tasks, reports) = start(mover, &orders, clock);
@@ -71,7 +72,10 @@ pub async fn run(admin: SocketAddr, mover: Mover) -> Result<()> {
             Err(error) if is_refused(&error) => PairPoll::Refused,
             Err(_) => PairPoll::Silent,
         };
-        order.wanted = announcer.update_pair(poll, clock.now());
+        order.wanted = announcer.update_pair(poll, clock.now()).map(|wanted| match wanted {
+            Announcement::Leaving if !has_preferences => Announcement::Announced,
+            wanted => wanted,
+        });
         orders.send_if_modified(|last| std::mem::replace(last, order) != order);
     }
     drop(orders);
