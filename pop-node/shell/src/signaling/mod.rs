@@ -52,6 +52,7 @@ const COMMANDS_PER_TURN: usize = 4_096;
 /// When the media thread was behind, its order is given again after this.
 const MEDIA_RETRY: Duration = Duration::from_millis(2);
 
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The loop runs twenty times a second at least; a delay this long means that the process was paused, and
 /// that its lease is over. No control node fences a POP sooner.
 const PAUSE_THRESHOLD: Duration = proto::time::HEARTBEAT_LEASE;
@@ -159,6 +160,8 @@ pub struct Signaling {
     /// Set after this process was paused: it sends nothing until it knows whether it still owns its
     /// calls.
     muted: Option<Instant>,
+    /// Until then, or until a fenced POP has registered again, SIP waits. New calls would be refused meanwhile.
+    registering: Option<Instant>,
     media_watch: media::Watch,
     media_stalls: u64,
     refusals: refusals::RefusalLog,
@@ -183,6 +186,7 @@ impl Signaling {
             more: false,
             publish: None,
             muted: None,
+            registering: None,
             media_watch: media::Watch::default(),
             media_stalls: 0,
             refusals: refusals::RefusalLog::default(),
@@ -246,6 +250,7 @@ impl Signaling {
     async fn next(&mut self, timer: Pin<&mut Sleep>, is_timer_set: bool) -> Event {
         let stopping = self.pop.is_stopping();
         let may_send = self.muted.is_none();
+        let takes_sip = may_send && self.registering.is_none_or(|until| until <= self.clock.now());
         let idle_at = self.pop.poll_idle().map(|at| self.clock.deadline(at));
         let is_on_break = self.control_share.is_on_break(self.clock.now());
         let inputs = &mut self.inputs;
@@ -268,9 +273,9 @@ impl Signaling {
             // Priority 6 is people.
             Some(request) = inputs.status.recv() => Event::Status(request),
             // Priority 7 is carriers, and whoever else sends to our SIP ports.
-            Some(event) = inputs.sip.recv(), if may_send => Event::Sip(event),
+            Some(event) = inputs.sip.recv(), if takes_sip => Event::Sip(event),
             // Priority 8 is phones, whose ports are open to all.
-            Some(event) = self.outputs.phones.events.recv(), if may_send => Event::Phone(event),
+            Some(event) = self.outputs.phones.events.recv(), if takes_sip => Event::Phone(event),
             // New calls that had to wait come last.
             () = overload::wait_for_idle(idle_at), if may_send => Event::Leisure,
             () = tokio::task::yield_now(), if is_on_break => Event::EndOfBreak,
@@ -343,7 +348,10 @@ impl Signaling {
 
     fn control(&mut self, event: control::Event, now: Instant) {
         match event {
-            control::Event::Registered(epoch) => self.pop.set_epoch(epoch, now),
+            control::Event::Registered(epoch) => {
+                self.registering = None;
+                self.pop.set_epoch(epoch, now);
+            }
             control::Event::Revoked(is_revoked) => self.pop.set_revoked(is_revoked, now),
             control::Event::Fenced => {
                 self.pop.fence(now);
@@ -351,6 +359,7 @@ impl Signaling {
             }
             control::Event::Lost => {
                 self.muted = None;
+                self.registering = Some(now + REGISTRATION_TIMEOUT);
                 let calls = self.pop.active_calls();
                 self.pop.retire(now);
                 let kept = self.pop.active_calls();
