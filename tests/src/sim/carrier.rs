@@ -395,9 +395,11 @@ impl Carrier {
                 if request.method == Method::Invite {
                     let direction = mirrored(direction(&request.body));
                     let mut response = dialog.respond(request, Status::OK);
-                    let answer = phone.describe(&[phone.payload_type], direction);
+                    let answered = phone.payload_type;
+                    let answer = phone.describe(&[answered], direction);
                     response.set_body("application/sdp", answer);
                     phone.agree(&request.body);
+                    phone.payload_type = answered;
                     phone.may_send = direction.starts_with("send");
                     phone.talk_again(now);
                     return response;

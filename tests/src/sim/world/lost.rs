@@ -38,6 +38,11 @@ impl World {
 
     /// A new process.
     pub(super) fn restart_pop(&mut self, region: usize) {
+        // Its connections end with the old process, also if they have not timed out yet.
+        for ends in pairs_of(region) {
+            let changes = self.links.get(&ends).map_or(0, |link| link.changes);
+            self.check_link(ends, changes);
+        }
         let Some(node) = self.pops.get_mut(region) else { return };
         let connections = node.connections;
         let life = node.life + 1;
