@@ -57,7 +57,9 @@ impl Node {
         let program = setup.program.as_ref().ok_or("bad_message")?;
         setup.media.as_ref().and_then(choose_codec).ok_or(NO_CODEC)?;
         let owner = self.shared.view.pop(&stream.peer).ok_or("unknown_pop")?;
-        if setup.epoch < owner.epoch || (setup.epoch == owner.epoch && owner.fenced) {
+        // A POP that has yet to learn of its fencing keeps the calls that begin there: no standby has them.
+        let is_new = program.kept.is_none() && program.answered_ms.is_none();
+        if setup.epoch < owner.epoch || (setup.epoch == owner.epoch && owner.fenced && !is_new) {
             return Err("stale_epoch");
         }
         if !self.shared.may_run(&program.app_id, &self.shared.config.id) {

@@ -47,6 +47,26 @@ fn setups_that_cannot_be_served_are_refused_with_their_reason() {
 }
 
 #[test]
+fn a_fenced_pop_may_begin_a_program_but_not_resume_one() {
+    for (kept, is_refused) in [(None, false), (Some(CallProgram::default()), true)] {
+        let mut world = World::new();
+        let ViewUpdate::Snapshot { cluster_id, revision, mut resources } = snapshot() else {
+            unreachable!()
+        };
+        for resource in &mut resources {
+            if let Some(Thing::Pop(pop)) = &mut resource.kind {
+                pop.fenced = true;
+            }
+        }
+        let mut view = View::default();
+        view.apply(ViewUpdate::Snapshot { cluster_id, revision, resources }).unwrap();
+        *world.nodes[0].view_mut() = view;
+        let line = world.set_up("fra1", 0, setup(kept));
+        assert_eq!(matches!(world.received(&line)[0], Kind::Reject(_)), is_refused);
+    }
+}
+
+#[test]
 fn a_key_that_comes_both_ways_counts_once() {
     let mut leg = leg::Leg::new(proto::id::LegId(1), StreamId(1));
     let key = Key { code: 11, duration_ms: 100 };
