@@ -148,7 +148,8 @@ fn add_standby_fix(mut error: anyhow::Error) -> anyhow::Error {
             |cause| cause == "NO_STANDBY",
         )
     {
-        let fix = "add a server with `meshctl hosts add`, or a POP on this server with `meshctl up --members 2`";
+        let fix = "add a server with `meshctl hosts add`, or a POP on this server with `meshctl up --members 2`; \
+                   `meshctl up --partner` keeps calls without a re-INVITE, and so needs no such test";
         refusal.fix = Some(fix.into());
     }
     error

@@ -105,7 +105,10 @@ pub fn summarize(statuses: &[FailoverStatus]) -> Vec<String> {
         };
         let advice = match result {
             "unproved" => all.iter().take(NAMED_MAX).filter_map(next).collect(),
-            "off" => " With failover.reinvite=false, calls end with their POP.".to_owned(),
+            "off" => {
+                " With failover.reinvite=false, calls end with their POP, unless it has a partner."
+                    .to_owned()
+            }
             _ => String::new(),
         };
         (!all.is_empty()).then(|| format!("Failover {result}: {}.{advice}", named.join(", ")))
