@@ -7,6 +7,7 @@ use proto::time::{Duration, Instant};
 
 use super::{Arrival, Half, Name};
 use crate::resources::{CallKey, Cdr, EndCause, Limits, Resources};
+use crate::view::View;
 
 /// The interface from a half to the takeover logic that lets it outlive its POP.
 pub(crate) trait TakeoverHooks {
@@ -16,6 +17,8 @@ pub(crate) trait TakeoverHooks {
     fn may_be_fenced(&self, now: Instant) -> bool;
     /// Returns whether a POP has acknowledged a checkpoint of this half of ours.
     fn is_acknowledged_by(&self, name: Name, pop: &PopId) -> bool;
+    /// Returns whether a standby would take this half over as it was before its last bridge began or ended.
+    fn has_obsolete_checkpoint(&self, half: &Half, view: &View) -> bool;
     /// Returns whether this POP has or guards a half of that call.
     fn knows_call(&self, call: CallId) -> bool;
     /// Returns whether another POP was asked to take this half, and has not reported the result.

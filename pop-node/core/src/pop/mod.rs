@@ -40,7 +40,8 @@ pub use summary::{CallGuard, CallSummary, CallsPage, CallsQuery, GuardFigures};
 use crate::admission;
 pub use crate::admission::{CandidateReport, RouteAnswer, RouteQuery, predict_route};
 use crate::call::{
-    Call, Calls, Input, LinkInput, MediaInput, SipInput, handle_pending_bye_response, stray_answer,
+    Call, Calls, Input, LinkInput, MediaInput, SipInput, TakeoverHooks as _,
+    handle_pending_bye_response, stray_answer,
 };
 pub use crate::call::{Phase, ProgramSummary};
 pub use crate::probe::{
@@ -254,8 +255,16 @@ impl Pop {
             MediaEvent::Sending { leg, is_steady } => {
                 let key = self.resources.index.find(&Handle::Leg(leg));
                 if let Some(mut call) = key.and_then(|key| self.calls.take(key)) {
-                    call.half.leg.measured.sends_media = is_steady;
+                    let measured = &mut call.half.leg.measured;
+                    let was_steady = std::mem::replace(&mut measured.sends_media, is_steady);
+                    let may_have_moved = was_steady && !is_steady && self.guard.may_be_fenced(now);
+                    measured.has_paused_without_lease = may_have_moved;
+                    let is_due = may_have_moved && call.phase() == Phase::Answered;
+                    let key = call.half.key;
                     self.keep(call);
+                    if is_due {
+                        self.deliver(key, Input::Timeout, now);
+                    }
                 }
             }
             MediaEvent::Lossy { leg, percent } => {

@@ -13,6 +13,7 @@ use crate::call::{Arrival, Call, Calls, Half, Input, Name, Phase, TakeoverHooks,
 use crate::resources::{
     CallKey, CallStream, EndCause, Limits, Refusal, Resources, StreamEvent, is_lost,
 };
+use crate::view::View;
 
 /// The [`TakeoverState`], with the state it borrows for one event.
 pub(crate) struct Takeover<'a> {
@@ -223,6 +224,11 @@ impl TakeoverHooks for TakeoverState {
     fn is_acknowledged_by(&self, name: Name, pop: &PopId) -> bool {
         let mut standbys = self.own.get(&name).into_iter().flat_map(|own| &own.standbys);
         standbys.any(|state| state.pop == *pop && state.kept)
+    }
+
+    fn has_obsolete_checkpoint(&self, half: &Half, view: &View) -> bool {
+        self.holders(Name::of(half)).next().is_none()
+            && self.list_obsolete(view).any(|key| key == half.key)
     }
 
     fn knows_call(&self, call_id: CallId) -> bool {

@@ -73,6 +73,8 @@ pub(crate) struct Measurements {
     pub(crate) held: Option<Instant>,
     /// The peer sends RTP at present, and has never paused.
     pub(crate) sends_media: bool,
+    /// Its steady RTP has stopped while this POP had no lease, as it does when a standby takes the call over.
+    pub(crate) has_paused_without_lease: bool,
     /// When the peer's RTP stopped, if it has.
     pub(crate) silent_since: Option<Instant>,
     /// The peer's last SIP message that showed that it has the dialog.

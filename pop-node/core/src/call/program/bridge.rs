@@ -19,6 +19,9 @@ use crate::call::session::{Session, UNCONFIRMED_MAX};
 use crate::call::{Half, Input, LinkInput, Name, Side, TakeoverHooks, Turn, cause};
 use crate::resources::{EndCause, LegSide, Link, Record};
 
+/// Longer than a round trip to a standby.
+const CHECKPOINT_ACK_TIMEOUT: Duration = Duration::from_millis(400);
+
 /// The call that owns the program.
 #[derive(Debug, Clone)]
 pub(super) struct Parent {
@@ -117,6 +120,29 @@ impl Program {
             && half.record.answered.is_some_and(|at| now.since(at) < UNCONFIRMED_MAX)
             && half.record.moved_from.is_none()
             && half.peer().is_some_and(|peer| !hooks.is_acknowledged_by(Name::of(half), peer))
+    }
+
+    /// Hangs up on a callee of whom no standby knows, if the caller seems to have failed over. The standby calls that
+    /// callee again, or the router gives it the next call. Returns whether no other may be dialled for now.
+    pub(super) fn drop_callee_of_moved_caller(&mut self, turn: &mut Turn<'_>) -> bool {
+        if !turn.half.leg.measured.has_paused_without_lease
+            || !turn.hooks.may_be_fenced(turn.now)
+            || !turn.hooks.has_obsolete_checkpoint(turn.half, &turn.resources.view)
+        {
+            return false;
+        }
+        let answered =
+            turn.half.record.answered.filter(|_| self.is_bridged() && self.parted.is_none());
+        match answered.map(|at| at + CHECKPOINT_ACK_TIMEOUT) {
+            Some(due) if due <= turn.now => {
+                let cause = EndCause::LinkLost;
+                turn.send_final_bye(Some(Status::SERVICE_UNAVAILABLE), cause.name());
+                self.parted = Some(Parting { at: turn.now, cause, is_lost: true });
+            }
+            due => self.wake_at(due),
+        }
+        self.wake_at(Some(turn.now + super::RETRY));
+        true
     }
 
     /// What would end a plain call from its far side only ends the bridge.

@@ -352,8 +352,11 @@ impl Program {
         let Some(offer) = offer(turn.half) else { return };
         // A half keeps its name while it moves, because other POPs expect messages about it under that name.
         if session.moving.is_none() {
+            let may_have_moved = self.drop_callee_of_moved_caller(turn);
             self.watch_bridge(session, turn);
-            self.dial(&offer, turn);
+            if !may_have_moved {
+                self.dial(&offer, turn);
+            }
         } else {
             self.release_callee(session, turn);
             self.wake_at(Some(turn.now + RETRY));

@@ -48,7 +48,7 @@ fn reports(world: &mut World, at: &str, peer: &str, last_packet: Instant) {
 }
 
 /// The media plane of fra1 finds that this peer has paused, or sends steadily again.
-fn sends(world: &mut World, peer: &str, is_steady: bool) {
+pub(super) fn sends(world: &mut World, peer: &str, is_steady: bool) {
     let event = MediaEvent::Sending { leg: leg(world, "fra1", peer), is_steady };
     let now = world.now;
     pop(world, "fra1").handle_media_event(event, now);

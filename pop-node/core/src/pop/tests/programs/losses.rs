@@ -175,3 +175,20 @@ fn ringing_outlives_the_node_and_a_drain_but_not_the_pop() {
     assert!(story.has_got("carol", &Method::Cancel));
     story.hang_up();
 }
+
+#[test]
+fn a_pop_that_is_cut_off_frees_a_callee_of_whom_no_standby_knows_when_its_caller_pauses() {
+    for (cut, is_freed) in
+        [("unheard fra1; killed sin1; killed iad1", true), ("unheard fra1", false)]
+    {
+        let mut story = Story::in_menu();
+        crate::pop::tests::moves::hears(&mut story.world, "fra1", "alice");
+        story.play(&format!("wait 1000ms; {cut}; wait 3000ms"));
+        story.talk_with("bob", 1);
+        story.play("wait 1000ms");
+        assert!(!story.world.trace.contains("BYE"));
+        crate::pop::tests::moves::sends(&mut story.world, "alice", false);
+        assert_eq!(story.world.trace.contains("-> bob: BYE"), is_freed, "{cut}");
+        assert!(!story.world.trace.contains("-> alice: BYE"));
+    }
+}
