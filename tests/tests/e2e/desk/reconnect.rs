@@ -1,10 +1,13 @@
 //! A host is lost with its POP and its application node, and the carrier does not follow the calls.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use chaos::endpoint::{Agent, Config, Dial, Reinvite};
 use chaos::lab::desk::Desk;
 use chaos::lab::{Mesh, Node};
 use chaos::peers::browser::{BrowserOptions, Engine};
+use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use tests::console::{go, shows};
 use tests::desk::{HOTLINE, init, start_mesh};
@@ -35,10 +38,13 @@ fn call_in(mesh: &Mesh, carrier: &Agent, from: &str) -> Result<u64> {
     Ok(carrier.dial(Dial::new(mesh.site("iad1")?.sip, from, HOTLINE, Codec::Pcmu)))
 }
 
-/// Returns the customers who are being called.
-fn called(carrier: &Agent) -> Vec<String> {
-    let calls = carrier.live().into_iter().filter(|call| call.from == HOTLINE);
-    calls.map(|call| call.to).collect()
+/// Returns the customers who are being called. The carrier refreshes its list only periodically.
+async fn await_called(carrier: &Agent) -> Result<Vec<String>> {
+    eventually("the carrier lists a call-back", Duration::from_secs(30), async || {
+        let calls = carrier.live().into_iter().filter(|call| call.from == HOTLINE);
+        Ok(Some(Vec::from_iter(calls.map(|call| call.to))).filter(|all| !all.is_empty()))
+    })
+    .await
 }
 
 #[test]
@@ -58,7 +64,7 @@ fn a_dropped_customer_reaches_the_same_agent_whose_note_is_still_open() {
         shows(&page, "Call dropped. Calling back….*Cancel").await?;
         inspect(&page, "desk-reconnect-dropped").await?;
         shows(&page, "Call-back to .*0147.*You have been talking").await?;
-        assert_eq!(called(&carrier), [CUSTOMER]);
+        assert_eq!(await_called(&carrier).await?, [CUSTOMER]);
         let note: String = page.eval("document.querySelector('.composer textarea').value").await?;
         assert_eq!(note, NOTE);
         click(&page, "Save note").await?;
