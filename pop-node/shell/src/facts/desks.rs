@@ -6,7 +6,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, ensure};
 use futures_util::future::join_all;
 use hyper::{Request, StatusCode};
-use mesh_host::diagnosis::facts::{DeskFacts, DeskStatus};
+use mesh_host::diagnosis::facts::{DeskFacts, DeskStatus, ReplicationStatus, StandbyStatus};
 use mesh_storage::http::Reach;
 use mesh_storage::http::signature::{NODE_HEADER, sign_as_node};
 use object_store::client::HttpClient;
@@ -138,7 +138,20 @@ fn bound(status: DeskStatus) -> DeskStatus {
     DeskStatus {
         database_error: status.database_error.as_ref().map(clean),
         channel_errors: channels.map(|(name, why)| (probe::excerpt(name), clean(why))).collect(),
+        replication: status.replication.as_ref().map(bound_replication),
         ..status
+    }
+}
+
+fn bound_replication(status: &ReplicationStatus) -> ReplicationStatus {
+    let standbys = status.standbys.iter().take(ReplicationStatus::HOSTS);
+    let standbys = standbys.map(|it| StandbyStatus { host: probe::excerpt(&it.host), ..*it });
+    let problems = status.problems.iter().take(ReplicationStatus::HOSTS);
+    let problems = problems.map(|(host, why)| (probe::excerpt(host), probe::excerpt(why)));
+    ReplicationStatus {
+        active: probe::excerpt(&status.active),
+        standbys: standbys.collect(),
+        problems: problems.collect(),
     }
 }
 

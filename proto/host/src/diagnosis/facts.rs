@@ -198,6 +198,32 @@ pub struct DeskStatus {
     pub has_older_settings: bool,
     /// It calls back the customers whom a failure of the mesh has dropped.
     pub reconnects: bool,
+    /// Reported after `meshctl desk replicate`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replication: Option<ReplicationStatus>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReplicationStatus {
+    /// The host of the active desk and of the primary server.
+    pub active: String,
+    /// The hosts that receive its changes.
+    pub standbys: Vec<StandbyStatus>,
+    /// By host: why it could not take over, or help to elect another.
+    pub problems: BTreeMap<String, String>,
+}
+
+impl ReplicationStatus {
+    pub const HOSTS: usize = 3;
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StandbyStatus {
+    pub host: String,
+    /// Each commit waits for it.
+    pub is_synchronous: bool,
 }
 
 impl DeskStatus {
