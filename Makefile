@@ -25,7 +25,8 @@ export AWS_LC_SYS_NO_JITTER_ENTROPY ?= 0
 programs = control-plane pop-node meshctl
 units = control-plane.service control-signer.service pop-node.service pop-node@.service \
   pop-announce.service pop-floating-address.service voxmesh-gateway.service voxmesh-desk.service \
-  voxmesh-proxy.service voxmesh-notify.service voxmesh-backup.service voxmesh-backup.timer voxmesh-backup.path
+  voxmesh-proxy.service voxmesh-notify.service voxmesh-backup.service voxmesh-backup.timer voxmesh-backup.path \
+  voxmesh-etcd.service voxmesh-database.service voxmesh-database-repair.service voxmesh-database-repair.timer
 examples = control-plane.toml control-user.conf pop-node.toml app-node.toml gateway.toml \
   proxy.toml nginx.conf Caddyfile overlay-qos.nft prometheus.yml alerts.yml grafana/*.json
 from = $(or $(FROM),$(CARGO_TARGET_DIR)/dist)

@@ -90,3 +90,10 @@ ALTER TABLE call ADD COLUMN continued_by TEXT;
 CREATE INDEX call_continued ON call (continued_by) WHERE continued_by IS NOT NULL;
 -- The first answer in such a new call.
 ALTER TABLE ticket ADD COLUMN is_reconnection BIGINT NOT NULL DEFAULT 0;
+
+-- The files of a replicated desk. A file that was deleted may keep its row, without an upload.
+CREATE TABLE file (id TEXT PRIMARY KEY, upload TEXT, changed_at BIGINT NOT NULL);
+CREATE INDEX file_changed ON file (changed_at);
+CREATE INDEX file_upload ON file (upload);
+CREATE TABLE file_piece (id TEXT PRIMARY KEY, upload TEXT NOT NULL, created_at BIGINT NOT NULL, content BYTEA NOT NULL);
+CREATE INDEX file_piece_upload ON file_piece (upload);

@@ -40,6 +40,9 @@ pub(crate) enum Command {
     Hosts(meshctl_host::hosts::Hosts),
     /// Make this machine a further host, from the output of `hosts add` (run as root)
     Join(Box<meshctl_host::join::Join>),
+    /// Let the workspace survive the loss of a host, and show or choose the host that serves it
+    #[command(subcommand)]
+    Desk(meshctl_host::replication::Desk),
     /// Write one sealed file with everything that this host needs to be rebuilt
     Backup(meshctl_host::backup::Backup),
     /// Rebuild an empty host from that file, at any address

@@ -21,6 +21,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
             "connect",
             "hosts",
             "join",
+            "desk",
             "init",
             "setup",
             "proxy",

@@ -146,6 +146,9 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Join(command) => {
             local_runtime()?.block_on(meshctl_host::join::run(&command, &printer))?
         }
+        Command::Desk(command) => {
+            local_runtime()?.block_on(meshctl_host::replication::run(&command, &printer))?
+        }
         Command::Backup(command) => {
             return meshctl_host::backup::run(&command, &cli.connection, &printer);
         }
@@ -257,6 +260,7 @@ async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow:
         // Done before a connection is needed.
         Command::Backup(_)
         | Command::Completions { .. }
+        | Command::Desk(_)
         | Command::Dns(_)
         | Command::Docs(_)
         | Command::Down(_)

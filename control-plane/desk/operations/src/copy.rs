@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, ensure};
 use aws_lc_rs::digest::{SHA256, digest};
+use desk_platform::files::Files;
 use desk_platform::store::{Db, Store};
 use desk_platform::{Desk, audit, new_id};
 use futures_util::{StreamExt as _, stream};
-use mesh_storage::recordings::Store as Files;
 
 use crate::backup::{Progress, Reader, Row, clear, insert, list_files};
 
 /// The row of `meta` by which a repeated run knows a copy that nobody has used.
 const MARK: &str = "copy";
-const FILES_AT_ONCE: usize = 4;
+const FILES_AT_ONCE: usize = 8;
 
 /// For each table, the sum of its rows' hashes. The two databases sort ids differently.
 #[derive(Default, PartialEq)]
@@ -78,8 +78,8 @@ pub async fn database(desk: &Desk, to: &Store, progress: Progress<'_>) -> Result
 
 /// Opens the place for the files, and fails unless it can be written and is not in use.
 pub async fn open_files(desk: &Desk, place: &str) -> Result<Files> {
-    let files = Files::open(place).context("--files")?;
-    let files = files.with_write_fix("give --files a directory that you may write");
+    let files = Files::open(place, "give --files a directory that you may write");
+    let files = files.context("--files")?;
     let probe = format!("check-{}", new_id());
     files.put(&probe, Vec::new()).await?;
     files.remove(&probe).await?;
@@ -96,7 +96,9 @@ pub async fn open_files(desk: &Desk, place: &str) -> Result<Files> {
 
 /// Returns the number of files. Those that an interrupted run has copied are only compared.
 pub async fn files(desk: &Desk, to: &Files, progress: Progress<'_>) -> Result<usize> {
-    let present = BTreeSet::from_iter(list_files(desk, to).await?);
+    // The mirror of a database is the directory that is being copied.
+    let present = if to.is_in_database() { Vec::new() } else { list_files(desk, to).await? };
+    let present = BTreeSet::from_iter(present);
     let names = list_files(desk, &desk.files).await?;
     let copies =
         stream::iter(names).map(|name| copy_file(&desk.files, to, present.contains(&name), name));

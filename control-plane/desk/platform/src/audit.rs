@@ -9,11 +9,11 @@ use std::io::Write;
 use anyhow::{Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use mesh_storage::recordings::Store as Files;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use crate::files::Files;
 use crate::store::{Db, args};
 use crate::{Desk, Timestamp, new_id, now};
 
@@ -137,6 +137,15 @@ async fn check_copy(desk: &Desk) -> Result<()> {
 async fn save_copy(desk: &Desk, head: &Head) -> Result<()> {
     check_copy(desk).await?;
     desk.files.put(COPY, desk.keys.master.seal(HEAD, head)?.into_bytes()).await
+}
+
+/// Copies the head on a standby, which chains no rows itself.
+pub(crate) async fn copy_head(desk: &Desk) -> Result<()> {
+    let head = Head::read(desk, &mut desk.store.read().await?).await?;
+    if read_copy(desk, &desk.files).await?.unwrap_or_default() == head {
+        return Ok(());
+    }
+    save_copy(desk, &head).await
 }
 
 /// Returns the new head, unless all rows were chained already.

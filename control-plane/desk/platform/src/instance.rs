@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use mesh_storage::http::{Reach, client, proxied_client_within};
-use mesh_storage::recordings::Store as Files;
 use object_store::client::HttpClient;
 
 use crate::app::App;
 use crate::config::Config;
+use crate::files::Files;
 use crate::keys::Keys;
 use crate::store::Store;
 
@@ -21,7 +21,7 @@ const ENGINE_TIMEOUT: Duration = Duration::from_secs(120);
 pub struct Desk {
     pub app: App,
     pub config: Config,
-    pub store: Store,
+    pub store: Arc<Store>,
     pub keys: Keys,
     pub files: Files,
     /// For the URLs that administrators enter: it obeys `reach`.
@@ -34,17 +34,25 @@ pub struct Desk {
 impl Desk {
     pub async fn open(config: Config, app: App) -> Result<Arc<Self>> {
         let keys = Keys::read(&config).await?;
-        let store = Store::open(&config.database).await?;
+        let store = Arc::new(match &config.replication {
+            Some(replication) => Store::open_replicated(replication).await?,
+            None => Store::open(&config.database).await?,
+        });
         let mut db = store.write().await?;
         keys.load(&mut db).await?;
         db.commit().await?;
-        if !config.files.contains("://") {
+        let is_directory = !config.files.contains("://");
+        if is_directory {
             let created = mesh_host::durable::create_dir(config.files.as_ref(), 0o750);
             created.with_context(|| format!("files: {} cannot be created", config.files))?;
         }
-        let files = Files::open(&config.files).context("files")?;
+        let fix = "let desk's user write it, or set files in desk.toml";
+        let mut files = Files::open(&config.files, fix).context("files")?;
+        if is_directory && config.replication.is_some() {
+            files = files.in_database(store.clone());
+        }
         Ok(Arc::new(Self {
-            files: files.with_write_fix("let desk's user write it, or set files in desk.toml"),
+            files,
             client: proxied_client_within(
                 OUTGOING_TIMEOUT,
                 Reach { entries: &config.reach, urls: &[] },

@@ -14,6 +14,7 @@ pub mod documents;
 pub mod engines;
 pub mod error;
 pub mod events;
+pub mod files;
 pub mod forms;
 pub mod health;
 pub mod http;
@@ -30,6 +31,7 @@ pub mod packs;
 pub mod phrases;
 pub mod quota;
 pub mod redaction;
+pub mod replication;
 pub mod revisions;
 pub mod roles;
 pub mod rotation;
@@ -62,6 +64,7 @@ pub fn register(app: &mut App) {
     maintenance::register(app);
     journal::register(app);
     rotation::register(app);
+    replication::register(app);
     accounts::register(app);
     settings::register(app);
     app.settings::<security::Security>();
@@ -86,6 +89,9 @@ pub fn register(app: &mut App) {
         Treatment::Retained,
         &[
             ("audit", Restore::Adjusted, Lifetime::Forever),
+            // These two have the files, to which the rules of their folders apply.
+            ("file", Restore::Excluded, Lifetime::UntilDeleted),
+            ("file_piece", Restore::Excluded, Lifetime::UntilDeleted),
             ("idempotency", Restore::Backup, Lifetime::Expires),
             ("quota", Restore::Backup, Lifetime::Expires),
         ],

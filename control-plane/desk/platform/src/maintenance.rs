@@ -37,7 +37,7 @@ pub async fn announce_restore(desk: &Desk, db: &mut Db) -> Result<()> {
     publish(desk, db, BackupRestored).await
 }
 
-type Work<T> = fn(&Desk) -> BoxFuture<'_, Result<T>>;
+pub(crate) type Work<T> = fn(&Desk) -> BoxFuture<'_, Result<T>>;
 
 struct Task(fn(Arc<Desk>) -> BoxFuture<'static, ()>);
 #[derive(Clone, Copy)]
@@ -94,6 +94,11 @@ pub async fn start(desk: &Arc<Desk>) -> Result<()> {
     Ok(())
 }
 
+/// Repeats work for ever, without registering it.
+pub(crate) async fn every(desk: Arc<Desk>, name: &'static str, interval: Duration, work: Work<()>) {
+    repeat(desk, Periodic { name, interval, work }, |()| false).await;
+}
+
 /// Logs only the first of a series of failures.
 async fn repeat<T>(desk: Arc<Desk>, periodic: Periodic<T>, is_done: fn(T) -> bool) {
     let mut has_failed = false;
@@ -125,7 +130,7 @@ async fn follow_promotion(desk: Arc<Desk>) {
     while desk.store.postgres_url().is_some() {
         tokio::time::sleep(PROBE_INTERVAL).await;
         // Each probe is a login, and one address moves only when its service has finished a failover.
-        let is_urgent = desk.config.database.len() > 1 || desk.store.is_read_only();
+        let is_urgent = desk.store.has_standbys() || desk.store.is_read_only();
         if is_urgent || probed_at.elapsed() >= INTERVAL {
             probed_at = Instant::now();
             // `run` reports that no server is writable.

@@ -5,9 +5,11 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use mesh_host::diagnosis::facts::ReplicationStatus;
 
 use crate::health::Level;
 use crate::keys::{Key, Keyring};
+use crate::replication::status::list_reports;
 use crate::store::args;
 use crate::{App, Desk, MINUTE, SECOND, Timestamp, audit, now};
 
@@ -73,7 +75,9 @@ pub async fn follow(desk: &Desk) -> Result<()> {
         let has_next = || ring.open::<()>(ring.name, &proof).is_ok();
         if now() < until && !has_next() {
             // It stands while a slow command runs.
-            let objection = format!("the instance at {} lacks the new key", desk.config.listen);
+            let host = desk.config.replication.as_ref().map(|it| it.host.clone());
+            let place = host.unwrap_or_else(|| desk.config.listen.to_string());
+            let objection = format!("the instance at {place} lacks the new key");
             let mut db = desk.store.write().await?;
             let id = format!("{} {}", rows.objection, desk.state::<InstanceId>().0);
             db.set_meta(&id, &objection).await?;
@@ -103,6 +107,7 @@ async fn switch(desk: &Desk, ring: &Keyring, next: &Key, settle: &impl AsyncFn()
     db.run(DELETE_OBJECTIONS, args![&rows.objection]).await?;
     let announcement = serde_json::to_string(&(next.seal(ring.name, &())?, now() + 5 * MINUTE))?;
     db.set_meta(&rows.announced, &announcement).await?;
+    let earlier_reports = list_reports(&mut db).await?;
     db.commit().await?;
     settle().await;
     let mut db = desk.store.write().await?;
@@ -113,6 +118,15 @@ async fn switch(desk: &Desk, ring: &Keyring, next: &Key, settle: &impl AsyncFn()
     if !objections.is_empty() {
         db.commit().await?;
         bail!("{}: {}: add it there, and rotate again", ring.name, objections.join(", and "));
+    }
+    // A host that is down cannot object, and could not take over afterwards.
+    let mut reports = list_reports(&mut db).await?;
+    reports.retain(|host, report| earlier_reports.get(host) != Some(report));
+    if desk.config.replication.is_some() && reports.len() < ReplicationStatus::HOSTS {
+        db.commit().await?;
+        bail!(
+            "desk must run on all three hosts, to show that they have the new key: see `meshctl desk status`"
+        );
     }
     ring.store_next(&mut db, next).await?;
     db.set_meta(&rows.unfinished, "").await?;

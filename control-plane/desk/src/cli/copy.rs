@@ -2,12 +2,14 @@
 
 use std::net::TcpStream;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use desk_operations::copy;
 use desk_platform::Desk;
-use desk_platform::store::{Store, is_postgres};
+use desk_platform::files::is_on_each_host;
+use desk_platform::store::{Folder, Store, is_postgres};
 
 use super::{owner, progress};
 
@@ -22,6 +24,27 @@ pub(super) struct Options {
     /// Directory or s3://BUCKET/PREFIX for the files
     #[arg(long, value_name = "PLACE")]
     files: Option<String>,
+    /// Put the files into that database too, as `meshctl desk replicate` does
+    #[arg(long, requires = "to", conflicts_with = "files", hide = true)]
+    with_files: bool,
+}
+
+/// Deletes what `--with-files` has copied, which no erasure would reach.
+pub(super) fn delete_originals(desk: &Desk) -> Result<()> {
+    ensure!(desk.config.replication.is_some(), "desk.toml has no [replication]");
+    let folders = desk.app.all::<Folder>().iter();
+    let folders = folders.filter(|it| desk.files.is_in_database() && !is_on_each_host(it.name));
+    let folders = folders.map(|folder| Path::new(&desk.config.files).join(folder.name));
+    for dir in folders.filter(|dir| dir.exists()) {
+        std::fs::remove_dir_all(&dir).with_context(|| format!("{} stays", dir.display()))?;
+    }
+    for database in desk.config.database.iter().filter(|url| !is_postgres(url)) {
+        let files = ["-wal", "-shm", ""].map(|end| format!("{database}{end}"));
+        for file in files.iter().filter(|file| Path::new(file).exists()) {
+            std::fs::remove_file(file).with_context(|| format!("{file} stays"))?;
+        }
+    }
+    Ok(())
 }
 
 /// A password may have a comma too.
@@ -29,7 +52,8 @@ fn split_urls(list: &str) -> Vec<String> {
     list.replace(",postgres", "\npostgres").lines().map(str::to_owned).collect()
 }
 
-pub(super) async fn run(desk: &Desk, config: &Path, Options { to, files }: Options) -> Result<()> {
+pub(super) async fn run(desk: &Desk, config: &Path, options: Options) -> Result<()> {
+    let Options { to, files, with_files } = options;
     let urls = to.as_deref().map(split_urls);
     let are_valid =
         |urls: &Vec<String>| !urls.is_empty() && urls.iter().all(|url| is_postgres(url));
@@ -52,8 +76,14 @@ pub(super) async fn run(desk: &Desk, config: &Path, Options { to, files }: Optio
     let mut keys = Vec::new();
     // The database is first, because it shows whether desk has run on an earlier copy.
     if let Some(urls) = urls {
-        let rows = copy::database(desk, &Store::open(&urls).await?, &mut progress("rows")).await?;
+        let store = Arc::new(Store::open(&urls).await?);
+        let rows = copy::database(desk, &store, &mut progress("rows")).await?;
         println!("copied {rows} rows, and verified them");
+        if with_files {
+            let target = desk.files.in_database(store);
+            let count = copy::files(desk, &target, &mut progress("files")).await?;
+            println!("copied {count} files to the database, and verified them");
+        }
         keys.push("database");
     }
     if let Some((target, place)) = target.zip(place) {

@@ -10,6 +10,7 @@ mod init;
 pub(crate) mod model;
 mod owner;
 mod serve;
+mod standby;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -23,7 +24,7 @@ use desk_platform::health::{self, Finding, Level};
 use desk_platform::http::Api;
 use desk_platform::roles::Scope;
 use desk_platform::store::is_postgres;
-use desk_platform::{Desk, Timestamp, access, audit, rotation};
+use desk_platform::{Desk, Timestamp, access, audit, replication, rotation};
 use desk_records::calls::reconcile;
 use desk_records::table;
 
@@ -137,6 +138,9 @@ enum Command {
     },
     /// Copy the database to PostgreSQL, and the files to a directory or bucket; stop desk first
     Copy(copy::Options),
+    /// A step of `meshctl desk replicate`
+    #[command(subcommand, hide = true)]
+    Replication(Replication),
     /// Rotate master_key and minors_key
     #[command(subcommand)]
     Keys(Keys),
@@ -145,6 +149,14 @@ enum Command {
     Audit(Audit),
     /// Print the OpenAPI document
     Openapi,
+}
+
+#[derive(Subcommand)]
+enum Replication {
+    /// Store this host's settings in the copy, with which all hosts begin to use it
+    Begin,
+    /// Delete the SQLite database and the files that were copied
+    DeleteOriginals,
 }
 
 #[derive(Subcommand)]
@@ -184,9 +196,7 @@ fn parse_quarter(text: &str) -> Result<std::ops::Range<Timestamp>, &'static str>
 
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
-    if cli.config == Path::new(SERVICE_CONFIG) {
-        owner::take_service_environment();
-    }
+    owner::take_environment(&cli.config, cli.config == Path::new(SERVICE_CONFIG));
     // A file that is missing is a mistake in the command, and no finding.
     let is_check = matches!(cli.command, Command::Check) && cli.config.exists();
     // Root must not write where desk's user can place links.
@@ -219,6 +229,13 @@ async fn run(Cli { config: path, command }: Cli) -> Result<bool> {
         Command::Init(options) => init::run(&path, options).await?,
         _ => {
             let config = Config::load(&path)?;
+            match command {
+                Command::Serve if config.replication.is_some() => {
+                    return Box::pin(serve::run_replicated(&path, &config)).await.map(|()| true);
+                }
+                Command::Replication(Replication::Begin) => {}
+                _ => replication::check_switched(&config).await?,
+            }
             check_database_file(
                 &config,
                 matches!(command, Command::Restore { in_place: false, .. }),
@@ -239,7 +256,9 @@ async fn run(Cli { config: path, command }: Cli) -> Result<bool> {
 
 /// SQLite would create a missing file, and a mistyped path would look like a database without customers.
 fn check_database_file(config: &Config, may_create: bool) -> Result<()> {
-    for file in config.database.iter().filter(|url| !is_postgres(url) && !Path::new(url).exists()) {
+    let files =
+        config.database.iter().filter(|url| config.replication.is_none() && !is_postgres(url));
+    for file in files.filter(|file| !Path::new(file).exists()) {
         ensure!(
             may_create,
             "database: {file} does not exist: correct desk.toml, or run desk restore"
@@ -293,6 +312,10 @@ async fn run_on(desk: &Desk, path: &Path, command: Command) -> Result<bool> {
         }
         Command::Keys(Keys::Rotate) => rotate_keys(desk).await?,
         Command::Copy(options) => copy::run(desk, path, options).await?,
+        Command::Replication(Replication::Begin) => {
+            replication::settings::store_first(desk).await?
+        }
+        Command::Replication(Replication::DeleteOriginals) => copy::delete_originals(desk)?,
         Command::Audit(command) => run_audit(desk, command).await?,
         Command::Init(_)
         | Command::Model(_)

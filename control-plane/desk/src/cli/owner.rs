@@ -6,14 +6,20 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
+use desk_platform::replication::settings::SHARED_ENVIRONMENT;
 use mesh_host::service::{CONFIG_DIR, parse_environment};
 use rustix::process::{Gid, Uid};
 use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 
 /// Starts this command again with those of the service's variables that it lacks, such as the database's password.
-pub(super) fn take_service_environment() {
-    let text = mesh_host::text::read(&Path::new(CONFIG_DIR).join("desk.env")).unwrap_or_default();
-    let mut missing = parse_environment(&text);
+pub(super) fn take_environment(config: &Path, is_service: bool) {
+    let read = |path: PathBuf| parse_environment(&mesh_host::text::read(&path).unwrap_or_default());
+    let mut missing = read(config.with_file_name(SHARED_ENVIRONMENT));
+    // desk's user can write that file, and root must not get a variable such as LD_PRELOAD from it.
+    missing.retain(|(name, _)| name.starts_with("AWS_"));
+    if is_service {
+        missing.extend(read(Path::new(CONFIG_DIR).join("desk.env")));
+    }
     missing.retain(|(name, _)| std::env::var_os(name).is_none());
     if let (false, Ok(program)) = (missing.is_empty(), std::env::current_exe()) {
         let error = Command::new(program).args(std::env::args_os().skip(1)).envs(missing).exec();

@@ -16,6 +16,7 @@ use serde_json::json;
 use crate::config::{DailyBackup, Host, Layout, Role, Settings};
 use crate::recovery::contents::list;
 use crate::recovery::{self, key};
+use crate::replication;
 use crate::up::storage::DeskConfig;
 use crate::up::{self, backups, hairpin, pair, systemd};
 
@@ -57,7 +58,8 @@ pub fn run(args: &Down, printer: &Printer) -> Result<()> {
     let mut stopped = Vec::new();
     let timers = backups::TRIGGERS.into_iter().chain([backups::SERVICE]).map(str::to_owned);
     // The floating address stays until the POP has left its calls to the partner.
-    for unit in timers.chain(Role::stop_order().map(Role::unit)).chain([pair::UNIT.into()]) {
+    let last = [pair::UNIT].into_iter().chain(replication::services::UNITS).map(str::to_owned);
+    for unit in timers.chain(Role::stop_order().map(Role::unit)).chain(last) {
         if systemd::disable(&unit)? {
             printer.hint(&format!("stopped {unit}"));
             stopped.push(unit);
@@ -164,6 +166,7 @@ fn list_elsewhere(host: &Host) -> Vec<String> {
     let mut all = Vec::from_iter(backups);
     if let Ok(desk) = DeskConfig::load(&host.layout) {
         all.extend(desk.has_postgres().then(|| "desk's database in PostgreSQL".to_owned()));
+        all.extend(desk.is_replicated().then(|| "desk's database on the other hosts".to_owned()));
         all.extend(desk.has_bucket().then(|| "desk's files in their bucket".to_owned()));
     }
     all
@@ -172,7 +175,8 @@ fn list_elsewhere(host: &Host) -> Vec<String> {
 fn data_directories(layout: &Layout) -> impl Iterator<Item = PathBuf> {
     let sip = layout.sip_certificate().parent().map(Path::to_owned);
     let roles = Role::with_members().chain([Role::Notifier]);
-    roles.map(|role| layout.home(role)).chain(sip).chain([recovery::home(layout)])
+    let others = [recovery::home(layout), replication::HOME.into()];
+    roles.map(|role| layout.home(role)).chain(sip).chain(others)
 }
 
 fn has_files(dir: &Path) -> Result<bool> {
@@ -193,6 +197,7 @@ fn wipe(layout: &Layout) -> Result<()> {
     let of_role = |role| [layout.config(role), layout.environment_file(role)];
     let own = [
         DROP_IN.into(),
+        replication::CONFIG_DIR.into(),
         backups::PATHS_DROP_IN.into(),
         pair::DROP_IN.into(),
         layout.root().join(pair::ENVIRONMENT_FILE),

@@ -20,6 +20,7 @@ use crate::config::{Certificate, Detected, Floating, Host, Layout, Port, Role, S
 use crate::hosts::file::HostFile;
 use crate::hosts::partner::SHARED_PORTS;
 use crate::probe::{self, Target};
+use crate::replication;
 use crate::up::report::{firewall, firewall_text};
 use crate::up::{self, Run, flags};
 
@@ -140,6 +141,13 @@ fn merge(file: &HostFile, layout: &Layout) -> Result<Settings> {
     settings.site = new.site.or(settings.site);
     settings.members = new.members.or(settings.members);
     settings.partner |= new.partner;
+    settings.forwards |= new.forwards;
+    if settings.replication.is_none() && new.replication.is_some() {
+        settings.replication = new.replication;
+        settings.backup = settings.backup.or(new.backup);
+        settings.ports.retain(|port, _| !replication::PORTS.contains(port));
+        settings.ports.extend(new.ports.iter().filter(|it| replication::PORTS.contains(it.0)));
+    }
     if let Some(floating) = new.floating {
         let local = settings.floating.and_then(|old| old.local);
         settings.floating = Some(Floating { local, ..floating });
@@ -165,6 +173,11 @@ impl Join {
             settings.floating.is_none()
                 || self.ports.iter().all(|it| !SHARED_PORTS.contains(&it.0)),
             "the hosts of a pair have the same ports for SIP and media: leave those out of --port"
+        );
+        ensure!(
+            settings.replication.is_none()
+                || self.ports.iter().all(|it| !replication::PORTS.contains(&it.0)),
+            "the hosts of the database have the same ports for it: leave those out of --port"
         );
         settings.ports.extend(self.ports.iter().copied());
         settings.set_floating_local(self.floating_local)?;
@@ -203,6 +216,13 @@ async fn start(run: &mut Run<'_>, file: &HostFile, printer: &Printer) -> Result<
     if run.host.settings.has_centre() {
         // The workspace's name leads here only after the operator has added this host to its record.
         run.wait_for_certificate(&run.host.settings.own_name()).await?;
+        if run.host.is_replicated()
+            && let Err(why) = run.wait_for_certificate(&run.host.settings.name()).await
+        {
+            note(&format!(
+                "warning: do not add this host to the workspace's name yet, because {why:#}"
+            ));
+        }
         check_desk(&run.host, file).await;
     }
     run.state.is_finished = true;
@@ -316,6 +336,15 @@ async fn install_keys(run: &mut Run<'_>, file: &HostFile, printer: &Printer) -> 
         write_new(&host, None, &crate::recovery::key::public_path(layout), key)?;
     }
     install_proxy_files(&host, file)?;
+    let path = host.forwarding_key();
+    if let Some(key) = &file.forwarding_key {
+        if path.exists() && Layout::read_owned(&path)? != *key {
+            run.state.restart.insert(Role::Proxy);
+            run.state.save(layout)?;
+        }
+        layout.write(Some(Role::Proxy), &path, key, 0o600)?;
+    }
+    file.database.iter().try_for_each(|keys| keys.install(&host))?;
     let Some(desk) = file.desk.as_ref().filter(|_| !layout.config(Role::Desk).exists()) else {
         return Ok(());
     };

@@ -17,6 +17,7 @@ mod objects;
 pub mod probe;
 mod reach;
 pub mod recovery;
+pub mod replication;
 pub mod restore;
 pub mod setup;
 pub mod up;

@@ -280,6 +280,11 @@ impl Restore {
                 layout.settings().exists(),
                 "--only desk needs a host of the running mesh: join this one first"
             );
+            ensure!(
+                Settings::load(layout)?.is_none_or(|own| own.replication.is_none()),
+                "desk's database is replicated, so the loss of one host needs no restore. To go back to a backup, \
+                 see `meshctl docs replicate#restore-a-backup`"
+            );
             let database = desk_database(layout);
             let name = database.display();
             ensure!(!database.exists(), "{name} exists: stop desk, and move {name}* away");
@@ -385,6 +390,7 @@ impl Restore {
         settings.signers.clear();
         // A trial restore must not take the address from the running pair.
         settings.floating = None;
+        settings.replication = None;
         let is_here = mesh_identity::place::check_address(settings.address).is_ok();
         if !is_here || self.address.is_some_and(|address| address != settings.address) {
             settings.address = Ipv4Addr::LOCALHOST.into();
@@ -436,6 +442,9 @@ impl Restore {
                     "\nThis host does not take the floating address {}. To use it again, run `meshctl hosts add` with --partner.",
                     floating.address
                 );
+            }
+            if backup.manifest.host.settings.replication.is_some() {
+                text += "\ndesk uses SQLite. With three hosts, run `meshctl desk replicate` again.";
             }
             for pop in other_pops {
                 text += &format!(

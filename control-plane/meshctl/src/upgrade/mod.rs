@@ -90,6 +90,8 @@ struct Node {
     /// `None` without a recent report.
     calls: Option<u32>,
     has_web_url: bool,
+    /// Its host has the primary of desk's replicated database.
+    has_active_desk: bool,
     /// Its host is one of `meshctl up`, like this one.
     has_proxy: bool,
     /// Its service, if it runs on this host of `meshctl up`.
@@ -126,6 +128,11 @@ pub(crate) async fn run(order: &Upgrade, mesh: &Mesh, printer: &Printer) -> Resu
     let mesh = &mesh.at(&members.map(route).collect::<Vec<_>>())?;
     let mut all = fetch_nodes(mesh).await?;
     host.inspect(|host| local::mark(host, &mut all));
+    if let Some(host) = host
+        && let Some(active) = meshctl_host::replication::find_active(host).await
+    {
+        all.iter_mut().for_each(|node| node.has_active_desk = node.name == active);
+    }
     let mut steps = order.plan(&all)?;
     if let Some(host) = host {
         local::complete(host, &mut steps, order.nodes.is_empty())?;
@@ -186,8 +193,8 @@ impl Upgrade {
             all.iter().filter(|node| node.version != self.to || node.is_replaced).collect();
         due.retain(|node| !node.is_among(&self.skip));
         due.retain(|node| self.nodes.is_empty() || node.is_among(&self.nodes));
-        // The calls of a pair then move only once.
-        due.sort_by_key(|node| (node.role, &node.site, !node.is_standby));
+        // The calls of a pair then move only once, and a desk that cannot start shows on a standby first.
+        due.sort_by_key(|node| (node.role, node.has_active_desk, &node.site, !node.is_standby));
         due.into_iter().map(|node| self.plan_step(node)).collect()
     }
 

@@ -6,14 +6,16 @@ mod format;
 mod surviving;
 
 use std::io::{BufRead, Write};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use desk_platform::files::{self, Files};
 use desk_platform::maintenance::announce_restore;
-use desk_platform::store::{Cell, Db, Folder, Restore, args, tables};
+use desk_platform::store::{Cell, Db, Folder, Restore, Store, args, tables};
 use desk_platform::{Desk, Timestamp, audit, journal};
-use mesh_storage::recordings::Store as Files;
 use serde_json::Value;
 
 pub(crate) use self::format::Row;
@@ -22,9 +24,14 @@ pub use self::surviving::restore_beside_database;
 use crate::privacy;
 
 const BATCH: usize = 1_000;
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 /// What starting desk leaves in a database.
 const INCIDENTAL_TABLES: [&str; 7] =
     ["account", "audit", "credential", "job", "journal", "login_attempt", "meta"];
+
+fn copied_tables() -> impl Iterator<Item = &'static str> {
+    tables().filter(|table| !files::TABLES.contains(table))
+}
 
 /// Reads all tables of a transaction.
 pub(crate) struct Reader<'a> {
@@ -35,7 +42,7 @@ pub(crate) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(crate) fn new(db: &'a mut Db) -> Self {
-        Self { db, tables: tables().collect(), after: String::new() }
+        Self { db, tables: copied_tables().collect(), after: String::new() }
     }
 
     pub(crate) async fn next(&mut self) -> Result<Option<(&'static str, Vec<Row>)>> {
@@ -54,7 +61,7 @@ impl<'a> Reader<'a> {
 }
 
 async fn has_data(db: &mut Db) -> Result<bool> {
-    for table in tables().filter(|table| !INCIDENTAL_TABLES.contains(table)) {
+    for table in copied_tables().filter(|table| !INCIDENTAL_TABLES.contains(table)) {
         if db.exists(&format!("SELECT id FROM {table} LIMIT 1"), args![]).await? {
             return Ok(true);
         }
@@ -103,10 +110,14 @@ pub async fn write(
 ) -> Result<usize> {
     let mut db = desk.store.write().await?;
     audit::add(&mut db, "command", "backup", "").await?;
-    db.set_meta(journal::BACKED_UP_AT, &desk_platform::now().to_string()).await?;
+    let began = desk_platform::now().to_string();
+    db.set_meta(journal::BACKED_UP_AT, &began).await?;
     db.commit().await?;
+    let store = find_nearest_copy(desk, &began).await?;
+    let own_files = desk.files.is_in_database().then(|| desk.files.in_database(store.clone()));
+    let files = own_files.as_ref().unwrap_or(&desk.files);
     let mut encoder = Encoder::begin(&desk.keys.master, out)?;
-    let mut snapshot = desk.store.snapshot().await?;
+    let mut snapshot = store.snapshot().await?;
     let mut reader = Reader::new(&mut snapshot);
     let mut count = 0;
     while let Some((table, rows)) = reader.next().await? {
@@ -114,13 +125,26 @@ pub async fn write(
         encoder.write(&Line::Rows { table: table.to_owned(), rows })?;
         progress(count);
     }
-    let names = list_files(desk, &desk.files).await?;
+    let names = list_files(desk, files).await?;
     for name in names.into_iter().filter(|name| find_backed_up(desk, name).is_some()) {
-        encoder
-            .write(&Line::File { content: STANDARD.encode(desk.files.get(&name).await?), name })?;
+        encoder.write(&Line::File { content: STANDARD.encode(files.get(&name).await?), name })?;
     }
     encoder.write(&Line::End)?;
     Ok(count)
+}
+
+/// Returns this host's copy of a replicated database once that has caught up, or else the only database.
+async fn find_nearest_copy(desk: &Desk, backed_up_at: &str) -> Result<Arc<Store>> {
+    let Some(own) = desk.store.own_copy()? else { return Ok(desk.store.clone()) };
+    let began = Instant::now();
+    while own.read().await?.meta(journal::BACKED_UP_AT).await?.as_deref() < Some(backed_up_at) {
+        ensure!(
+            began.elapsed() < CATCH_UP_TIMEOUT,
+            "this host's database is behind the primary: see `meshctl desk status`"
+        );
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    Ok(Arc::new(own))
 }
 
 /// Returns the names of the files in the declared folders.

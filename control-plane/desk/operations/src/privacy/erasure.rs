@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 
 use super::review::{Review, Subject};
 
-pub(crate) const FOLDER: &str = "erasures";
+pub(crate) const FOLDER: &str = desk_platform::files::ERASURES_FOLDER;
 /// Each attempt adds one for each number.
 const FINGERPRINTS_MAX: usize = 200;
 

@@ -58,6 +58,7 @@ pub struct Config {
     pub reach: Vec<String>,
     pub mesh: Mesh,
     pub control: Option<Control>,
+    pub replication: Option<Replication>,
     pub recordings: Option<Recordings>,
     #[serde(default)]
     pub residency: Residency,
@@ -170,6 +171,21 @@ pub struct Control {
     pub cert: PathBuf,
 }
 
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Replication {
+    /// This host's id. [`meshctl desk replicate`](/manual/replicate/) writes this table.
+    pub host: String,
+    /// The URL of this host's PostgreSQL server, which is used instead of `database`.
+    pub server: String,
+    /// The certificate of the servers' CA.
+    pub ca: Option<PathBuf>,
+    /// A file with the certificate and key for the primary of another host.
+    pub cert: Option<PathBuf>,
+    /// `IP:PORT` at which this host's etcd reports its health.
+    pub etcd: Option<SocketAddr>,
+}
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Recordings {
@@ -219,6 +235,10 @@ impl Config {
         let owners = [dir.metadata()?, path.metadata()?].map(|found| (found.uid(), found.gid()));
         let source = Some((std::path::absolute(path)?, text.parse()?));
         Ok(Self { owner: owners.into_iter().find(|(user, _)| *user != 0), source, ..config })
+    }
+
+    pub(crate) fn path(&self) -> Result<&Path> {
+        Ok(&self.source.as_ref().context("the configuration is from no file")?.0)
     }
 
     /// Returns whether the file has other settings by now. Comments do not count.
@@ -312,6 +332,16 @@ impl Config {
             is_file || servers == self.database.len(),
             "database must be one file, or URLs like postgres://USER@HOST/DATABASE"
         );
+        if let Some(Replication { server, ca, cert, .. }) = &self.replication {
+            ensure!(
+                crate::store::is_postgres(server),
+                "replication.server must be like postgres://USER@HOST/DATABASE"
+            );
+            ensure!(
+                ca.is_some() == cert.is_some(),
+                "replication.ca and replication.cert need each other"
+            );
+        }
         Ok(())
     }
 
@@ -341,6 +371,7 @@ impl Config {
             .chain(optional.into_iter().flatten())
             .chain(self.tls.iter_mut().flat_map(|tls| [&mut tls.cert, &mut tls.key]))
             .chain(self.control.iter_mut().flat_map(|it| [&mut it.ca, &mut it.cert]))
+            .chain(self.replication.iter_mut().flat_map(|it| it.ca.iter_mut().chain(&mut it.cert)))
             .chain(self.engines.paths())
             .chain(self.oidc.iter_mut().flat_map(|oidc| &mut oidc.client_secret_file))
             .chain(self.recordings.iter_mut().flat_map(|recordings| &mut recordings.keys));

@@ -123,7 +123,7 @@ fn is_transient(status: &Status) -> bool {
 }
 
 /// Learns the control nodes and their revocations, and renews the certificate, for ever.
-pub(super) async fn run(desk: Arc<Desk>) {
+pub(crate) async fn run(desk: Arc<Desk>) {
     let Some(client) = Client::of(&desk) else { return };
     // The refresh of the sockets reports files that cannot be read.
     let channels = || client.channels(REQUEST_TIMEOUT).unwrap_or_default();

@@ -29,7 +29,7 @@ use crate::roles::Scope;
 use crate::webhooks::CLOCK_TOLERANCE;
 use crate::{App, Desk, Timestamp, now};
 
-const HOSTS_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const HOSTS_INTERVAL: Duration = Duration::from_secs(5);
 
 pub fn register(app: &mut App) {
     app.task(|desk| Box::pin(control::run(desk)));

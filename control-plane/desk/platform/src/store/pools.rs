@@ -15,11 +15,15 @@ use super::primary::{self, Primary};
 use super::refusals::Refusals;
 use super::{
     ACQUIRE_TIMEOUT, Cell, Connection, Db, QUERY_TIMEOUT, SigningKey, args, pooler, postgres,
-    sqlite, within,
+    replicated, sqlite, within,
 };
+use crate::config::Replication;
 use crate::{now, telemetry};
 
 const SQLITE_READERS: usize = 8;
+const POSTGRES_CONNECTIONS: u32 = 8;
+/// Each commit waits for a round trip to another host.
+const REPLICATED_WRITERS: u32 = 32;
 /// Every commit empties the caches of the readers.
 const READER_CACHE_KIB: i64 = 2_000;
 const WRITER_CACHE_KIB: i64 = 16_000;
@@ -63,31 +67,46 @@ struct Pools {
     primary: Primary,
     readers: Pool,
     writers: Pool,
+    /// For the files of a replicated database, which are also used by those who hold another connection.
+    files: Pool,
     refusals: Arc<Refusals>,
 }
 
 impl Pools {
-    fn new(primary: &Primary) -> Result<Self> {
+    fn new(primary: &Primary, servers: &Servers) -> Result<Self> {
         let url = &primary.url;
-        let pool = |size, cache_kib| match is_postgres(url) {
-            true => postgres::new_pool(url).map(Pool::Postgres),
+        let pool = |connections, size, cache_kib| match is_postgres(url) {
+            true => postgres::new_pool(url, connections).map(Pool::Postgres),
             false => Ok(Pool::Sqlite(sqlite::Pool::new(url, size, cache_kib))),
         };
-        Ok(Self {
-            primary: primary.clone(),
-            readers: pool(SQLITE_READERS, READER_CACHE_KIB)?,
-            writers: pool(1, WRITER_CACHE_KIB)?,
-            refusals: Arc::default(),
-        })
+        let readers = pool(POSTGRES_CONNECTIONS, SQLITE_READERS, READER_CACHE_KIB)?;
+        let (writers, files) = match servers {
+            Servers::Listed(_) => (POSTGRES_CONNECTIONS, readers.clone()),
+            Servers::Replicated(_) => {
+                (REPLICATED_WRITERS, Pool::Postgres(postgres::new_pool(url, POSTGRES_CONNECTIONS)?))
+            }
+        };
+        let writers = pool(writers, 1, WRITER_CACHE_KIB)?;
+        Ok(Self { primary: primary.clone(), readers, writers, files, refusals: Arc::default() })
     }
 }
 
+#[derive(Clone)]
+enum Servers {
+    Listed(Vec<String>),
+    Replicated(Replication),
+}
+
 pub struct Store {
-    urls: Vec<String>,
+    servers: Servers,
     pools: RwLock<Pools>,
     needs_purge: AtomicBool,
     pub changes: Arc<Changes>,
     signing_key: SigningKey,
+}
+
+fn unusable(url: &str) -> String {
+    format!("database: {} cannot be used", describe(url))
 }
 
 impl Store {
@@ -95,21 +114,55 @@ impl Store {
     pub async fn open(urls: &[String]) -> Result<Self> {
         let primary = primary::find(urls).await?;
         let url = &primary.url;
-        let unusable = || format!("database: {} cannot be used", describe(url));
         if is_postgres(url) {
-            Box::pin(within(QUERY_TIMEOUT, pooler::check(url))).await.with_context(unusable)?;
+            let checked = Box::pin(within(QUERY_TIMEOUT, pooler::check(url))).await;
+            checked.with_context(|| unusable(url))?;
         }
-        let pools = RwLock::new(Pools::new(&primary)?);
-        let store = Self {
-            urls: urls.to_vec(),
-            pools,
+        Self::new(&primary, Servers::Listed(urls.to_vec()))?.migrated().await
+    }
+
+    /// Does the same for the primary that this host's server is or follows.
+    pub async fn open_replicated(replication: &Replication) -> Result<Self> {
+        let primary = replicated::find(replication).await?;
+        Self::new(&primary, Servers::Replicated(replication.clone()))?.migrated().await
+    }
+
+    /// Returns this host's copy of a replicated database, for reading much of it.
+    pub fn own_copy(&self) -> Result<Option<Self>> {
+        let Servers::Replicated(Replication { server, .. }) = &self.servers else {
+            return Ok(None);
+        };
+        let own = Primary { url: server.clone(), started_at: String::new() };
+        Self::new(&own, self.servers.clone()).map(Some)
+    }
+
+    fn new(primary: &Primary, servers: Servers) -> Result<Self> {
+        Ok(Self {
+            pools: RwLock::new(Pools::new(primary, &servers)?),
+            servers,
             needs_purge: AtomicBool::new(false),
             changes: Arc::default(),
             signing_key: Arc::default(),
-        };
-        let migrated = async { store.write().await?.migrate(&store).await };
-        migrated.await.with_context(unusable)?;
-        Ok(store)
+        })
+    }
+
+    async fn migrated(self) -> Result<Self> {
+        let migrated = async { self.write().await?.migrate(&self).await };
+        migrated.await.with_context(|| unusable(&self.pools().primary.url))?;
+        Ok(self)
+    }
+
+    /// Returns false on a replicated host while another one has the primary.
+    pub fn is_own_server(&self) -> bool {
+        match &self.servers {
+            Servers::Listed(_) => true,
+            Servers::Replicated(replication) => self.pools().primary.url == replication.server,
+        }
+    }
+
+    /// Returns whether the primary can move to another of the known servers.
+    pub(crate) fn has_standbys(&self) -> bool {
+        !matches!(&self.servers, Servers::Listed(urls) if urls.len() < 2)
     }
 
     fn pools(&self) -> Pools {
@@ -138,9 +191,10 @@ impl Store {
         }
     }
 
-    async fn begin(&self, is_write: bool, begin: Option<[&'static str; 2]>) -> Result<Db> {
-        let Pools { readers, writers, refusals, .. } = self.pools();
-        let pool = if is_write { writers } else { readers };
+    async fn begin(&self, pool: fn(Pools) -> Pool, begin: Option<[&'static str; 2]>) -> Result<Db> {
+        let pools = self.pools();
+        let refusals = pools.refusals.clone();
+        let pool = pool(pools);
         let connection = Box::pin(within(QUERY_TIMEOUT, pool.acquire(begin))).await;
         Ok(Db {
             connection: refusals.observe(connection)?,
@@ -163,18 +217,26 @@ impl Store {
     }
 
     pub async fn read(&self) -> Result<Db> {
-        self.begin(false, None).await
+        self.begin(|pools| pools.readers, None).await
     }
 
     /// Begins a transaction that sees one state of the database.
     pub async fn snapshot(&self) -> Result<Db> {
         // PostgreSQL overestimates the reports' subqueries, and would compile each for longer than it runs.
         let begin = ["BEGIN", "BEGIN ISOLATION LEVEL REPEATABLE READ; SET LOCAL jit = off"];
-        self.begin(false, Some(begin)).await
+        self.begin(|pools| pools.readers, Some(begin)).await
     }
 
     pub async fn write(&self) -> Result<Db> {
-        self.begin(true, Some(["BEGIN IMMEDIATE", "BEGIN"])).await
+        self.begin(|pools| pools.writers, Some(["BEGIN IMMEDIATE", "BEGIN"])).await
+    }
+
+    pub(crate) async fn read_for_files(&self) -> Result<Db> {
+        self.begin(|pools| pools.files, None).await
+    }
+
+    pub(crate) async fn begin_for_files(&self) -> Result<Db> {
+        self.begin(|pools| pools.files, Some(["BEGIN"; 2])).await
     }
 
     /// Commits one statement, and returns the number of changed rows.
@@ -227,17 +289,22 @@ impl Store {
     /// Replaces all connections if they do not lead to the writable server. While there is none, they stay.
     pub async fn follow_promotion(&self) -> Result<()> {
         let Pools { primary: current, refusals, .. } = self.pools();
-        let found = match primary::probe(&current.url).await {
-            Ok(found) if found == current && !refusals.is_read_only() => return Ok(()),
-            Ok(found) => found,
-            Err(_) => {
-                let others = self.urls.iter().filter(|url| **url != current.url).cloned();
-                primary::find(&Vec::from_iter(others)).await?
-            }
+        let found = match &self.servers {
+            Servers::Replicated(replication) => replicated::find(replication).await?,
+            Servers::Listed(urls) => match primary::probe(&current.url).await {
+                Ok(found) => found,
+                Err(_) => {
+                    let others = urls.iter().filter(|url| **url != current.url).cloned();
+                    primary::find(&Vec::from_iter(others)).await?
+                }
+            },
         };
+        if found == current && !refusals.is_read_only() {
+            return Ok(());
+        }
         tracing::warn!(database = describe(&found.url), "reconnecting to the writable server");
         telemetry::count_database_switch();
-        let new = Pools::new(&found)?;
+        let new = Pools::new(&found, &self.servers)?;
         let old = std::mem::replace(
             &mut *self.pools.write().unwrap_or_else(PoisonError::into_inner),
             new,
@@ -245,8 +312,7 @@ impl Store {
         if found.url == current.url {
             tokio::time::sleep(DRAIN_TIME).await;
         }
-        old.readers.close();
-        old.writers.close();
+        [old.readers, old.writers, old.files].iter().for_each(Pool::close);
         Ok(())
     }
 }

@@ -12,7 +12,6 @@ use sqlx::{
 
 use super::row::{Cell, Rows};
 
-const CONNECTIONS_PER_POOL: u32 = 8;
 /// The pool also pings each connection that is returned, so a second ping right after it is wasted.
 const IDLE_BEFORE_PING: Duration = Duration::from_millis(200);
 
@@ -50,9 +49,9 @@ pub(super) async fn read_text(connection: &mut PgConnection, sql: &'static str) 
     Ok(connection.fetch_one(sql).await?.try_get(0)?)
 }
 
-pub(super) fn new_pool(url: &str) -> Result<PgPool> {
+pub(super) fn new_pool(url: &str, size: u32) -> Result<PgPool> {
     let pool = PgPoolOptions::new()
-        .max_connections(CONNECTIONS_PER_POOL)
+        .max_connections(size)
         .test_before_acquire(false)
         .before_acquire(|connection, usage| {
             Box::pin(async move {

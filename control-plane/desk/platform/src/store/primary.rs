@@ -7,7 +7,7 @@ use sqlx::{ConnectOptions as _, Connection as _, Executor as _, Row as _};
 
 use super::postgres::{describe, is_postgres, options};
 
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const PROBE: &str = "SHOW transaction_read_only; \
     SELECT CAST(EXTRACT(EPOCH FROM pg_postmaster_start_time()) AS TEXT)";
 /// Each has the variable that replaces it.
@@ -18,7 +18,7 @@ const FILE_OPTIONS: [(&str, &str); 3] =
 pub(super) struct Primary {
     pub(super) url: String,
     /// It tells the servers behind one address apart.
-    started_at: String,
+    pub(super) started_at: String,
 }
 
 pub(super) async fn find(urls: &[String]) -> Result<Primary> {

@@ -23,7 +23,7 @@ pub enum Restore {
     Journal,
     /// The restore then cancels the work that was pending in it, or adds rows about itself.
     Adjusted,
-    /// A folder that is not in backups, because it describes the time after them.
+    /// It is not in backups, like a folder that describes the time after them.
     Excluded,
 }
 

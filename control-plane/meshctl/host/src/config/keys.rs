@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use toml::Value;
 
 use super::{Certificate, Host, Port, Role};
+use crate::replication::{self, certificates};
 
 pub(crate) struct Key {
     /// `key` or `table.key`.
@@ -248,7 +249,25 @@ impl Host {
             Key::new("mesh.api", vec![format!("http://{}", self.listen(Port::Api))]),
         ];
         keys.extend(self.client_keys(Role::Desk));
+        let replicated = [
+            Key::new("replication.host", self.settings.id.clone()),
+            Key::new("replication.server", replication::desk_url(self)),
+            Key::new("replication.ca", certificates::DESK_CA),
+            Key::new("replication.cert", certificates::DESK),
+            Key::new("replication.etcd", self.listen(Port::EtcdAdmin).to_string()),
+        ];
+        keys.extend(replicated.map(|key| key.when(self.is_replicated())));
         keys
+    }
+
+    /// Whether its desk uses the database of `meshctl desk replicate`.
+    pub fn is_replicated(&self) -> bool {
+        self.settings.replication.as_ref().is_some_and(|it| !it.is_preparing)
+    }
+
+    /// The file of the secret by which the proxies of the hosts with desk know each other.
+    pub(crate) fn forwarding_key(&self) -> PathBuf {
+        self.layout.home(Role::Proxy).join("forwarding.key")
     }
 
     /// The names that this host's proxy serves, besides the console's.
@@ -280,6 +299,7 @@ impl Host {
             Key::new("trusted_proxies", networks.to_vec()),
             self.listen_key("admin", Port::ProxyAdmin),
             Key::file("data_dir", &home),
+            Key::file("forwarding_key", &self.forwarding_key()).when(settings.forwards),
             upstream("upstreams.sip", Port::Websocket),
             upstream("upstreams.centre", Port::Centre),
             upstream("upstreams.api", Port::Api),

@@ -19,7 +19,9 @@ pub(crate) use ports::{Listener, Port, Protocol};
 pub use role::Role;
 pub(crate) use service::{Config, named_paths};
 pub use settings::Settings;
-pub(crate) use settings::{Certificate, DailyBackup, Detected, Floating, LETS_ENCRYPT};
+pub(crate) use settings::{
+    Certificate, DailyBackup, Detected, Floating, LETS_ENCRYPT, Replication,
+};
 pub(crate) use state::State;
 
 /// The name in the certificate of root's `meshctl`.

@@ -9,6 +9,7 @@ use mesh_identity::first::{API_PORT, JOIN_PORT};
 use serde::{Deserialize, Serialize};
 
 use super::{Certificate, Config, Host, Role};
+use crate::replication;
 
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// The port of the workspace where 443 is another proxy's, or needs privileges.
@@ -43,6 +44,11 @@ pub(crate) enum Port {
     MemberSipTls,
     MemberOverlay,
     MemberAdmin,
+    Postgres,
+    Etcd,
+    Patroni,
+    EtcdClient,
+    EtcdAdmin,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,6 +96,11 @@ impl Port {
             Self::MemberSipTls => (5202, Role::Member(2), &[Tcp]),
             Self::MemberOverlay => (4602, Role::Member(2), &[Udp]),
             Self::MemberAdmin => (9502, Role::Member(2), &[Tcp]),
+            Self::Postgres => (7002, Role::Desk, &[Tcp]),
+            Self::Etcd => (7003, Role::Desk, &[Tcp]),
+            Self::Patroni => (7004, Role::Desk, &[Tcp]),
+            Self::EtcdClient => (7005, Role::Desk, &[Tcp]),
+            Self::EtcdAdmin => (9446, Role::Desk, &[Tcp]),
         }
     }
 }
@@ -140,6 +151,11 @@ impl Host {
             Port::Web | Port::Http => self.web_ip(),
             Port::Sip | Port::SipTls | Port::Media => self.settings.call_addresses().local,
             Port::MemberSip | Port::MemberSipTls => self.settings.address,
+            // Behind NAT, Patroni reaches its own host at the public address.
+            Port::Postgres | Port::Etcd | Port::Patroni => match self.settings.address {
+                IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+                IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+            },
             Port::Control
             | Port::Join
             | Port::Overlay
@@ -192,6 +208,7 @@ impl Host {
             (Port::MemberSip | Port::MemberSipTls, _) if self.settings.partner => false,
             (Port::SipTls | Port::MemberSipTls, _) => self.settings.has_sip_tls(),
             (Port::Join, _) => self.has(Role::Signer),
+            _ if replication::PORTS.contains(&port) => self.settings.replication.is_some(),
             _ => true,
         };
         let role = port.row().1;

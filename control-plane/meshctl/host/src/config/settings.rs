@@ -69,13 +69,18 @@ pub struct Settings {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) signers: Vec<String>,
     /// Where the mesh reaches desk. The default is loopback, and the first `hosts add` sets the workspace's
-    /// URL. `name` then cannot change.
-    pub(crate) hook_url: Option<String>,
+    /// URL.
+    pub hook_url: Option<String>,
     // Files of 0.4.0 lack it, and turning it on restarts the POPs.
     /// Whether the POPs also take [SIP over TLS](/manual/host-settings/#sip-over-tls). It is on for a new host.
     /// `hosts add` passes it on. Flag: `--sip-tls`, `--sip-tls=false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) sip_tls: bool,
+    // 0.4.0 refuses a backup or a host file that has the key.
+    /// Whether the proxy [forwards to another host's desk](/manual/https/#several-hosts-with-desk) while its own does
+    /// not serve. `hosts add --desk` and `desk replicate` turn it on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) forwards: bool,
     /// The source of the certificate for browsers. Flag: see
     /// [Certificates](/manual/host-settings/#certificates).
     pub certificate: Certificate,
@@ -85,6 +90,22 @@ pub struct Settings {
     pub backup: Option<DailyBackup>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) floating: Option<Floating>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replication: Option<Replication>,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Replication {
+    /// The major version of PostgreSQL. [`meshctl desk replicate`](/manual/replicate/) writes this table: do not
+    /// edit it.
+    pub(crate) postgresql: u16,
+    /// Whether the host was added to a running cluster.
+    pub(crate) joins: bool,
+    /// Whether this host's desk is still on SQLite.
+    pub(crate) is_preparing: bool,
+    /// The ids and addresses of the cluster's hosts when this one became a member.
+    pub(crate) members: BTreeMap<String, IpAddr>,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -216,6 +237,8 @@ impl Settings {
             ports: BTreeMap::new(),
             backup: None,
             floating: None,
+            forwards: false,
+            replication: None,
         }
     }
 

@@ -23,11 +23,13 @@ use super::inventory::{Entry, Inventory};
 use super::partner::Partner;
 use crate::config::{Certificate, Detected, Host, Layout, Port, Role, Settings};
 use crate::probe::{self, Target};
+use crate::replication::certificates::Keys;
+use crate::replication::members;
 use crate::up::storage::DeskConfig;
 use crate::up::{self, Run};
 use crate::{objects, reach};
 
-#[derive(Args)]
+#[derive(Args, Default)]
 #[command(after_help = "Examples, for a contact centre and for SIP trunks alone:
   meshctl hosts add iad1 --region us --name us.voice.example.com | ssh root@us.voice.example.com meshctl join -
   meshctl hosts add iad1 --region us --public 192.0.2.2 | ssh root@192.0.2.2 meshctl join -
@@ -71,7 +73,11 @@ pub async fn run(args: &Add, printer: &Printer) -> Result<()> {
     );
     let own = load_own()?;
     let _lock = up::lock(&own.layout)?;
-    let mut run = Run::new(own, printer)?;
+    let file = prepare(args, &mut Run::new(own, printer)?, printer).await?;
+    printer.raw((serde_json::to_string(&file)? + "\n").as_bytes())
+}
+
+pub(crate) async fn prepare(args: &Add, run: &mut Run<'_>, printer: &Printer) -> Result<HostFile> {
     let mesh = run.mesh()?.learning(&run.host.layout.operator_config());
     let mut inventory = Inventory::fetch(&mesh).await?;
     // This host's POP is listed as lost for a moment after its control node has restarted.
@@ -81,7 +87,7 @@ pub async fn run(args: &Add, printer: &Printer) -> Result<()> {
     let (mut new, public) = args.settings(&run.host, &inventory)?;
     // Without endpoints, the new host would start a mesh of its own.
     ensure!(!new.endpoints.is_empty(), "no other host is up: see `meshctl hosts list`");
-    if args.desk {
+    if args.desk && run.host.settings.replication.is_none() {
         check_desk(&run.host)?;
         new.roles.insert(Role::Desk);
     }
@@ -92,8 +98,18 @@ pub async fn run(args: &Add, printer: &Printer) -> Result<()> {
         new.roles.insert(Role::Control);
         new.roles.extend(signers.is_empty().then_some(Role::Signer));
     }
+    members::admit(&run.host, &mut new, public, &inventory, printer).await?;
+    new.forwards = new.roles.contains(&Role::Desk);
+    ensure!(
+        new.forwards || !args.desk,
+        "--desk is not needed: the replicated database has its three hosts, and a lost one is replaced without it"
+    );
 
     let mut settings = run.host.settings.clone();
+    if new.forwards {
+        create_forwarding_key(&run.host)?;
+        settings.forwards = true;
+    }
     if let Some(partner) = &args.partner {
         partner.apply(&mut settings, &mut new, args.floating_local, &inventory)?;
     }
@@ -104,7 +120,7 @@ pub async fn run(args: &Add, printer: &Printer) -> Result<()> {
     }
     let has_centre = settings.has_centre();
     if has_centre {
-        publish_desk(&mut run, settings, &mesh, printer).await?;
+        publish_desk(run, settings, &mesh, printer).await?;
     } else {
         run.change(settings).await?;
     }
@@ -130,13 +146,29 @@ pub async fn run(args: &Add, printer: &Printer) -> Result<()> {
     }
     let mut file = pack(&run.host, new, public)?;
     file.advice = advise(&file, &inventory, &carriers);
+    let has_lost_voter = inventory.lost_voters().any(|lost| lost.id != file.settings.id);
+    if run.host.is_replicated() && file.database.is_none() && has_lost_voter {
+        file.advice
+            .push("After that, repeat both commands, so that it also gets desk's database.".into());
+    }
     file.targets = targets(&run.host, &inventory, public);
     file.tokens = tokens;
     file.reach = objects::menu_reach(&file.settings, &mesh).await;
-    printer.raw((serde_json::to_string(&file)? + "\n").as_bytes())
+    Ok(file)
 }
 
-fn load_own() -> Result<Host> {
+pub(crate) fn create_forwarding_key(own: &Host) -> Result<()> {
+    let path = own.forwarding_key();
+    if path.exists() {
+        return own.layout.give(Some(Role::Proxy), &path);
+    }
+    let mut key = [0; 32];
+    let random = rustls::crypto::aws_lc_rs::default_provider().secure_random;
+    random.fill(&mut key).ok().context("there are no random bytes")?;
+    own.layout.write(Some(Role::Proxy), &path, &hex::encode(key), 0o600)
+}
+
+pub(crate) fn load_own() -> Result<Host> {
     ensure!(rustix::process::geteuid().is_root(), "this needs root: use sudo");
     let layout = Layout::default();
     up::check_managed(&layout)?;
@@ -167,6 +199,11 @@ fn check_distinct(id: &str, other: &str) -> Result<()> {
 }
 
 impl Add {
+    /// The arguments for a host that has joined, which change nothing about its calls.
+    pub(crate) fn again(id: &str) -> Self {
+        Self { id: id.to_owned(), keep_regions: true, ..Self::default() }
+    }
+
     /// Returns the new host's name and public address. Without a contact centre, either is enough.
     fn locate(&self, own: &Settings, known: Option<&Entry>) -> Result<(Option<String>, IpAddr)> {
         let known_name =
@@ -241,6 +278,8 @@ impl Add {
             members: None,
             partner: false,
             floating: None,
+            forwards: false,
+            replication: None,
             ..own.settings.clone()
         };
         settings.detected.extend(settings.public.is_none().then_some(Detected::Public));
@@ -271,7 +310,7 @@ fn check_desk(own: &Host) -> Result<()> {
     ensure!(
         config.has_postgres() && config.has_bucket(),
         "--desk needs data that all hosts share: first run `meshctl up --database URL --files \
-         s3://BUCKET`, as `meshctl docs postgresql` describes"
+         s3://BUCKET`, as `meshctl docs postgresql` describes. Without such a database, use `meshctl desk replicate`"
     );
     ensure!(
         host_name.is_some(),
@@ -324,17 +363,7 @@ async fn publish_desk(
         settings.hook_url = Some(url);
     }
     run.change(settings).await?;
-    let Host { layout, settings } = &run.host;
-    let from = format!("http://{}", run.host.listen(Port::Desk));
-    let to = run.host.hook_url();
-    objects::move_hooks(&settings.tenant, [&from, &to], &reach, mesh, printer).await?;
-    // Storing this file again must not bring the old URLs back.
-    let path = layout.home(Role::Desk).join("menu.toml");
-    if path.exists() {
-        let text = Layout::read_owned(&path)?.replace(&format!("{from}/"), &format!("{to}/"));
-        layout.write(Some(Role::Desk), &path, &text, 0o600)?;
-    }
-    Ok(())
+    run.move_menus(&format!("http://{}", run.host.listen(Port::Desk)), &reach, mesh).await
 }
 
 /// Also skips the ids of nodes that have a certificate, but never became members.
@@ -394,8 +423,12 @@ fn pack(own: &Host, settings: Settings, public: IpAddr) -> Result<HostFile> {
             proxy.insert(name, Layout::read_owned(&path)?);
         }
     }
+    let forwarding_key = || Layout::read_owned(&own.forwarding_key());
+    let database = || Keys::issue(public, new.has(Role::Signer));
     let mut file = HostFile {
         public,
+        forwarding_key: new.settings.forwards.then(forwarding_key).transpose()?,
+        database: new.settings.replication.is_some().then(database).transpose()?,
         ca: Layout::read_owned(&layout.ca(None))?,
         ca_key: new.has(Role::Signer).then(|| Layout::read_owned(&layout.ca_key())).transpose()?,
         operator: new.has(Role::Control).then(|| issue(None, LEAF_DAYS)).transpose()?,
@@ -453,7 +486,11 @@ fn advise(file: &HostFile, inventory: &Inventory, carriers: &[String]) -> Vec<St
             String::from_iter(carriers.iter().map(|it| format!("\n  meshctl trunks test {it} --pop {id}")))
         ));
     }
-    if roles.contains(&Role::Desk) {
+    if settings.replication.is_some() {
+        advice.push(format!(
+            "Add {public} to {name} once `meshctl desk status` shows {id} as a standby."
+        ));
+    } else if roles.contains(&Role::Desk) {
         advice.push(format!(
             "Add {public} to {name}, behind a DNS health check or a load balancer that probes /healthz."
         ));

@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::named_file::NamedFile;
 use crate::config::{Host, Layout, Role, Settings, named_paths};
 use crate::probe::Target;
+use crate::replication::certificates::Keys;
+use crate::up::storage::DeskConfig;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -30,6 +32,11 @@ pub(crate) struct HostFile {
     /// The files of the proxy's directory, by name.
     pub(crate) proxy: BTreeMap<String, String>,
     pub(crate) desk: Option<DeskFiles>,
+    /// 0.4.0 refuses a file that has this or the next.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) forwarding_key: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) database: Option<Keys>,
     /// The listeners of the other hosts that are up.
     pub(crate) targets: Vec<Target>,
     /// That of the menu, with which the host tests its way to desk. 0.4.0 refuses a file that has it.
@@ -78,6 +85,10 @@ impl DeskFiles {
         let config = Layout::read_owned(&layout.config(Role::Desk))?;
         let mut table: toml::Table = config.parse().ok().context("desk.toml is not valid")?;
         table.remove("control");
+        table.remove("replication");
+        if !DeskConfig::load(layout)?.has_postgres() {
+            table.remove("database");
+        }
         let mut named = BTreeMap::new();
         let mut outside = Vec::new();
         let table = toml::Value::Table(table);

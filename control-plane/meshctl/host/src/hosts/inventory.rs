@@ -8,50 +8,50 @@ use proto::control::cluster_client::ClusterClient;
 use proto::control::{ClusterMember, ListMembersRequest, MemberRole};
 use serde::Serialize;
 
-pub(super) struct Inventory {
-    pub(super) hosts: Vec<Entry>,
+pub(crate) struct Inventory {
+    pub(crate) hosts: Vec<Entry>,
     /// Also those without a POP beside them.
-    pub(super) nodes: Vec<ControlNode>,
+    pub(crate) nodes: Vec<ControlNode>,
     /// Includes removed members, whose ids cannot be used again.
-    pub(super) node_id_max: u64,
+    pub(crate) node_id_max: u64,
 }
 
 #[derive(Serialize)]
-pub(super) struct Entry {
-    pub(super) id: String,
-    pub(super) region: String,
-    pub(super) address: String,
+pub(crate) struct Entry {
+    pub(crate) id: String,
+    pub(crate) region: String,
+    pub(crate) address: String,
     #[serde(rename = "alive")]
-    pub(super) is_alive: bool,
+    pub(crate) is_alive: bool,
     /// Its lease has not run out, as just after a restore, but no heartbeat arrives.
     #[serde(rename = "silent")]
-    pub(super) is_silent: bool,
+    pub(crate) is_silent: bool,
     /// Its POP is the standby of a pair with another host.
     #[serde(rename = "standby")]
-    pub(super) is_standby: bool,
-    pub(super) url: String,
-    pub(super) control: Option<ControlNode>,
-    pub(super) site: Option<String>,
+    pub(crate) is_standby: bool,
+    pub(crate) url: String,
+    pub(crate) control: Option<ControlNode>,
+    pub(crate) site: Option<String>,
     /// Its further POPs.
-    pub(super) members: Vec<String>,
+    pub(crate) members: Vec<String>,
     /// The leases of its POPs have run out, so that it can be deleted.
     #[serde(skip)]
-    pub(super) is_expired: bool,
+    pub(crate) is_expired: bool,
     /// Those of its POPs and of its application node.
     #[serde(skip)]
-    pub(super) overlays: Vec<String>,
+    pub(crate) overlays: Vec<String>,
 }
 
 #[derive(Clone, Serialize)]
-pub(super) struct ControlNode {
-    pub(super) node_id: u64,
-    pub(super) address: String,
+pub(crate) struct ControlNode {
+    pub(crate) node_id: u64,
+    pub(crate) address: String,
     #[serde(rename = "voter")]
-    pub(super) is_voter: bool,
+    pub(crate) is_voter: bool,
 }
 
 impl Inventory {
-    pub(super) async fn fetch(mesh: &Mesh) -> Result<Self> {
+    pub(crate) async fn fetch(mesh: &Mesh) -> Result<Self> {
         let ask = async |channel, request| ClusterClient::new(channel).list_members(request).await;
         let members = mesh.call(ListMembersRequest::default(), ask).await?.members;
         let node_id_max = members.iter().map(|member| member.node_id).max().unwrap_or_default();
@@ -92,21 +92,21 @@ impl Inventory {
         Ok(Self { hosts: hosts.collect(), nodes, node_id_max })
     }
 
-    pub(super) fn find(&self, id: &str) -> Option<&Entry> {
+    pub(crate) fn find(&self, id: &str) -> Option<&Entry> {
         self.hosts.iter().find(|host| host.id == id)
     }
 
-    pub(super) fn nodes_without_host(&self) -> impl Iterator<Item = &ControlNode> {
+    pub(crate) fn nodes_without_host(&self) -> impl Iterator<Item = &ControlNode> {
         self.nodes
             .iter()
             .filter(|node| self.hosts.iter().all(|host| host.address != host_of(&node.address)))
     }
 
-    pub(super) fn is_lost(&self, endpoint: &str) -> bool {
+    pub(crate) fn is_lost(&self, endpoint: &str) -> bool {
         self.hosts.iter().any(|host| !host.is_alive && host.address == host_of(endpoint))
     }
 
-    pub(super) fn lost_voters(&self) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn lost_voters(&self) -> impl Iterator<Item = &Entry> {
         let votes = |host: &Entry| host.control.as_ref().is_some_and(|node| node.is_voter);
         self.hosts.iter().filter(move |host| !host.is_alive && votes(host))
     }

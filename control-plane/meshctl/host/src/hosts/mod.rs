@@ -5,7 +5,7 @@
 
 pub mod add;
 pub(crate) mod file;
-mod inventory;
+pub(crate) mod inventory;
 pub(crate) mod named_file;
 pub(crate) mod partner;
 mod remove;

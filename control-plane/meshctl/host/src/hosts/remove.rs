@@ -9,6 +9,8 @@ use proto::control::member_change;
 use serde_json::json;
 
 use super::inventory::{ControlNode, Inventory};
+use crate::config::{Host, Layout, Settings};
+use crate::replication;
 
 pub(super) async fn run(id: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let inventory = Inventory::fetch(mesh).await?;
@@ -50,6 +52,8 @@ pub(super) async fn run(id: &str, mesh: &Mesh, printer: &Printer) -> Result<()> 
         let stored = trunks::set::change(&trunk, None, &[setting], &write, mesh).await?;
         review::print_warnings(stored.warnings, printer);
     }
+    let address = host.map(|host| host.address.as_str());
+    let had_database = replication::members::remove(find_own(mesh)?, id, address).await?;
     let node = host.and_then(|host| host.control.as_ref());
     if let Some(node) = node {
         members::change(vec![member_change::Kind::Remove(node.node_id)], &write, mesh).await?;
@@ -67,5 +71,16 @@ pub(super) async fn run(id: &str, mesh: &Mesh, printer: &Printer) -> Result<()> 
             false => "\nThe control plane lacks a voter: replace it with `meshctl hosts add`.",
         };
     }
+    if had_database {
+        text += "\ndesk's database lacks a host too, and `hosts add` gives it to the next. If a stranger may have the \
+            disk, close the other hosts' firewalls to its address.";
+    }
     printer.done(&json!({ "removed": id }), &text)
+}
+
+/// Returns this machine's host, if root runs this for its mesh.
+fn find_own(mesh: &Mesh) -> Result<Option<Host>> {
+    let files = mesh.files();
+    let Some(layout) = Layout::of_client(&files.cert, &files.ca) else { return Ok(None) };
+    Ok(Settings::load(&layout)?.map(|settings| Host { layout, settings }))
 }

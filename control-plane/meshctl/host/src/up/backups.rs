@@ -80,6 +80,10 @@ impl Flags {
     }
 }
 
+pub(crate) fn on_host(layout: &Layout) -> DailyBackup {
+    DailyBackup { to: recovery::default_target(layout), keep: KEEP_ON_HOST }
+}
+
 /// Keeps the default target inside a directory that was moved, or restored elsewhere.
 pub(crate) fn follow_directory(settings: &mut Settings, old: &Layout, new: &Layout) {
     if let Some(backup) =

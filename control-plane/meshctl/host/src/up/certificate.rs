@@ -99,7 +99,7 @@ impl Run<'_> {
                 .any(Result::is_err)
     }
 
-    pub(super) async fn wait_for_certificates(&self) -> Result<()> {
+    pub(crate) async fn wait_for_certificates(&self) -> Result<()> {
         for name in self.host.web_names() {
             self.wait_for_certificate(&name).await?;
         }

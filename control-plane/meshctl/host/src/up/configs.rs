@@ -91,6 +91,14 @@ impl Run<'_> {
         self.save_state()
     }
 
+    /// Brings one file in line with the settings, before anything else is.
+    pub(crate) fn update_config(&mut self, role: Role) -> Result<()> {
+        match self.update_of(Some(role))?.filter(|update| !update.changes.is_empty()) {
+            Some(update) => self.store(Some(role), &update.text),
+            None => Ok(()),
+        }
+    }
+
     pub(super) fn report_conflicts(&self, role: Option<Role>, conflicts: &[String]) {
         for wanted in conflicts {
             let path = self.config_path(role);

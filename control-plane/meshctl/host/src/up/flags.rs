@@ -10,8 +10,9 @@ use clap::{Args, ValueEnum as _};
 use mesh_identity::first::public_address;
 use meshctl_client::values::{country, label};
 
-use crate::config::{Certificate, Detected, LETS_ENCRYPT, Layout, Port, Role, Settings};
+use crate::config::{Certificate, Detected, Host, LETS_ENCRYPT, Layout, Port, Role, Settings};
 use crate::notifications::receiver::email;
+use crate::replication;
 
 const ADDRESSES: &str = "Addresses";
 const CERTIFICATE: &str = "Certificate for browsers";
@@ -120,7 +121,7 @@ pub struct Up {
     mesh: Option<String>,
 }
 
-#[derive(Args)]
+#[derive(Args, Default)]
 pub(crate) struct SiteFlags {
     /// POP processes on this host, for more calls than one can carry: 1 to 8 [default: 1]
     #[arg(long, value_name = "N", help_heading = SITE)]
@@ -178,10 +179,22 @@ impl Up {
             !self.storage.is_given() || settings.roles.contains(&Role::Desk),
             "--database and --files are for a host that runs desk"
         );
+        ensure!(
+            !self.storage.is_given() || settings.replication.is_none(),
+            "--database and --files are not for a replicated database: see `meshctl docs replicate#restore-a-backup`"
+        );
         // The operator may have edited host.toml, so compare with what was applied.
         let applied = crate::config::State::load(layout)?.applied.pop().map(|host| host.settings);
         if let Some(old) = applied.as_ref().or(stored) {
             check_unchanged(old, &settings, layout.config(Role::Desk).exists())?;
+            if old.name != settings.name && settings.hook_url.is_some() {
+                ensure!(
+                    settings.has_dns_name(),
+                    "--name must be a DNS name once there are several hosts"
+                );
+                let host = Host { layout: layout.clone(), settings: settings.clone() };
+                settings.hook_url = Some(host.workspace_url());
+            }
         }
         Ok(settings)
     }
@@ -302,10 +315,10 @@ fn check_unchanged(old: &Settings, new: &Settings, has_desk: bool) -> Result<()>
             "--{flag} is {old}, and cannot change: certificates and objects name it"
         );
     }
+    let ports = |settings: &Settings| replication::PORTS.map(|it| settings.ports.get(&it).copied());
     ensure!(
-        old.name == new.name || new.hook_url.is_none(),
-        "--name cannot change once there are several hosts: their menus reach desk at {}",
-        old.name()
+        old.replication.is_none() || ports(old) == ports(new),
+        "--port cannot change the ports of the replicated database, which all its hosts share"
     );
     ensure!(
         !old.partner || new.members.unwrap_or(1) == 1,

@@ -44,11 +44,11 @@ const CONTROL_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Run<'a> {
     pub(crate) host: Host,
     pub(crate) state: State,
-    printer: &'a Printer,
+    pub(crate) printer: &'a Printer,
     /// Runs the services where systemd does not.
     supervisor: Option<Supervisor>,
     /// Whether a service was started or restarted.
-    has_started: bool,
+    pub(crate) has_started: bool,
     /// Where desk's data is to move.
     storage: storage::Storage,
     /// `--backup-to` may come with new credentials.
@@ -161,6 +161,7 @@ impl<'a> Run<'a> {
             }
             if role == Role::Desk {
                 self.move_storage()?;
+                self.start_database()?;
             }
             self.start(role, &mesh).await?;
         }
@@ -169,7 +170,7 @@ impl<'a> Run<'a> {
         let is_public = self.host.settings.hook_url.is_some() && self.host.has(Role::Desk);
         if is_public && self.supervisor.is_none() {
             hairpin::provide(&self.host, self.printer).await?;
-            self.extend_reach(&mesh).await;
+            self.follow_name(&mesh).await?;
         }
         self.schedule_backups()?;
         self.state.applied = vec![self.host.clone()];
@@ -186,19 +187,39 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Lets the menus reach desk at the addresses that its name has on this machine, which may be a new one.
-    async fn extend_reach(&self, mesh: &Mesh) {
+    /// Lets the menus reach desk under its name, which may be new, and at the addresses that it has on this machine.
+    async fn follow_name(&self, mesh: &Mesh) -> Result<()> {
+        if !self.host.has_operator() {
+            return Ok(());
+        }
         let url = self.host.hook_url();
         let reach = crate::reach::entries(&url);
-        if reach.is_empty() || !self.host.has_operator() {
-            return;
+        let earlier = self.state.applied.iter().filter_map(|old| old.settings.hook_url.as_ref());
+        for old in earlier.filter(|old| **old != url) {
+            self.move_menus(old, &reach, mesh).await?;
         }
-        let tenant = &self.host.settings.tenant;
-        if let Err(error) = move_hooks(tenant, [&url, &url], &reach, mesh, self.printer).await {
+        if !reach.is_empty()
+            && let Err(error) = self.move_menus(&url, &reach, mesh).await
+        {
             meshctl_client::table::note(&format!(
                 "warning: the menus may not reach desk: {error:#}"
             ));
         }
+        Ok(())
+    }
+
+    /// Makes the tenant's menus and apps reach desk at its present URL instead of `from`.
+    pub(crate) async fn move_menus(&self, from: &str, reach: &[String], mesh: &Mesh) -> Result<()> {
+        let Host { layout, settings } = &self.host;
+        let to = self.host.hook_url();
+        move_hooks(&settings.tenant, [from, &to], reach, mesh, self.printer).await?;
+        // Storing this file again must not bring the old URLs back.
+        let path = layout.home(Role::Desk).join("menu.toml");
+        if path.exists() {
+            let text = Layout::read_owned(&path)?.replace(&format!("{from}/"), &format!("{to}/"));
+            layout.write(Some(Role::Desk), &path, &text, 0o600)?;
+        }
+        Ok(())
     }
 
     async fn in_foreground(mut self) -> Result<()> {

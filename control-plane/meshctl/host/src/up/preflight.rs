@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 use super::Run;
 use crate::config::{Layout, Listener, Port, Protocol, Role};
+use crate::replication;
 
 /// The databases and logs of a first start fit into this, above the reserve below which a control node
 /// refuses writes.
@@ -60,6 +61,7 @@ impl Run<'_> {
     pub(crate) async fn check_requirements(&mut self) -> Result<()> {
         self.host.services().try_for_each(|role| Layout::program(role).map(drop))?;
         self.check_certificate_files()?;
+        self.check_database().await?;
         if let Some(floating) = &self.host.settings.floating {
             floating.check_host(self.host.settings.address)?;
             floating.program()?;
@@ -89,7 +91,10 @@ impl Run<'_> {
             let is_running = has_process || self.is_running(role)?;
             for listener in listeners.iter().filter(|listener| listener.role == role) {
                 // A running service holds its ports, and its check tests those that the operator has chosen.
-                let is_held = is_running && self.had(listener) || self.is_partners(listener);
+                let is_held = match replication::PORTS.contains(&listener.port) {
+                    true => replication::services::holds(listener.port),
+                    false => is_running && self.had(listener) || self.is_partners(listener),
+                };
                 if !(is_held || self.is_edited(listener)) {
                     wait_until_free(listener, deadline).await?;
                 }
@@ -129,6 +134,9 @@ impl Run<'_> {
 
     /// Whether the service's file, once updated, names another port than the settings do.
     fn is_edited(&self, listener: &Listener) -> bool {
+        if replication::PORTS.contains(&listener.port) {
+            return false;
+        }
         let port = listener.address.port().to_string();
         let update = self.update_of(Some(listener.role)).ok().flatten();
         update.is_some_and(|update| {

@@ -38,6 +38,9 @@ pub(crate) fn firewall(host: &Host) -> Vec<Rule> {
         (Port::Overlay, "UDP", others, "calls between hosts"),
         (Port::AppsOverlay, "UDP", others, "menus and queues between hosts"),
         (Port::MemberOverlay, "UDP", others, "calls of the further members between hosts"),
+        (Port::Postgres, "TCP", others, "desk's database"),
+        (Port::Etcd, "TCP", others, "electing its primary"),
+        (Port::Patroni, "TCP", others, "its failover"),
     ];
     let is_open = |port: Port| host.uses(port) && !host.listen(port).ip().is_loopback();
     let rules = all.into_iter().filter(|(port, ..)| is_open(*port));

@@ -12,6 +12,7 @@ use meshctl_client::{members, survey};
 use proto::control::cluster_client::ClusterClient;
 use proto::control::{ClusterMember, ListMembersRequest, MemberRole, member_change};
 
+use super::storage::DeskConfig;
 use super::{Run, systemd};
 use crate::config::{Layout, Port, Role, Settings};
 
@@ -31,7 +32,12 @@ impl Run<'_> {
         if is_running && !is_stale {
             return Ok(());
         }
-        self.check(role)?;
+        // Its check would need the database, for which the service itself waits.
+        if role != Role::Desk
+            || !DeskConfig::load(&self.host.layout).is_ok_and(|it| it.is_replicated())
+        {
+            self.check(role)?;
+        }
         let verb = if is_running { "restarting" } else { "starting" };
         self.printer.hint(&format!("{verb} {}", role.unit()));
         match &mut self.supervisor {

@@ -39,6 +39,14 @@ pub struct DeskConfig {
     database: Vec<String>,
     files: String,
     recordings: Option<Recordings>,
+    replication: Option<toml::Table>,
+    pub(crate) residency: Residency,
+}
+
+#[derive(Deserialize, Default, PartialEq)]
+#[serde(default)]
+pub(crate) struct Residency {
+    pub(crate) regions: Vec<String>,
 }
 
 #[derive(Deserialize, PartialEq)]
@@ -56,6 +64,10 @@ impl DeskConfig {
 
     pub fn has_postgres(&self) -> bool {
         self.database.iter().any(|url| url.starts_with("postgres"))
+    }
+
+    pub const fn is_replicated(&self) -> bool {
+        self.replication.is_some()
     }
 
     pub fn has_bucket(&self) -> bool {
@@ -191,7 +203,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn copy(&mut self, arguments: &[String], variables: &Variables) -> Result<()> {
+    /// Stops desk, and starts it again only if the copy fails.
+    pub(crate) fn copy(&mut self, arguments: &[String], variables: &Variables) -> Result<()> {
         let was_running = self.is_running(Role::Desk)?;
         if was_running {
             self.printer.hint("stopping voxmesh-desk for the copy; calls and queues continue");

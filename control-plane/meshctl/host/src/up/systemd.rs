@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use super::services::output;
 use crate::config::Role;
 
-pub(super) fn systemctl(words: &[&str]) -> Result<String> {
+pub(crate) fn systemctl(words: &[&str]) -> Result<String> {
     output(Command::new("systemctl").args(words))
 }
 

@@ -45,6 +45,8 @@ pub struct WebFacts {
     pub(super) lax_keys: Vec<(Program, Vec<String>)>,
     /// The one POP whose host the workspace's name leads to.
     pub(super) workspace_host: Option<String>,
+    /// The addresses of the workspace's name that accept no connection, if it has several.
+    pub(super) silent_addresses: Vec<IpAddr>,
     /// What a host of `meshctl up` advertises, if that is private although its CA is public.
     pub(super) private_address: Option<IpAddr>,
     /// An AAAA record of such a host's name with an address that it does not have.
@@ -99,6 +101,7 @@ pub async fn gather(mesh: &Mesh, pops: &[PopStatus]) -> WebFacts {
         facts.private_address = addresses::unconfirmed_private(&settings).filter(|_| has_public_ca);
         if settings.has_dns_name() {
             facts.workspace_host = find_only_host(&settings.name(), pops).await;
+            facts.silent_addresses = find_silent_addresses(&settings).await;
         }
         // A container does not have the addresses of its machine.
         if layout.is_system() && settings.has_dns_name() {
@@ -148,10 +151,30 @@ async fn find_only_host(name: &str, pops: &[PopStatus]) -> Option<String> {
     targets.next().filter(|_| targets.next().is_none())
 }
 
+async fn find_silent_addresses(settings: &Settings) -> Vec<IpAddr> {
+    let url = settings.hook_url.as_deref().and_then(|url| Url::parse(url).ok());
+    let Some(port) = url.and_then(|url| url.port_or_known_default()) else { return Vec::new() };
+    let mut addresses = dns::query(&settings.name(), FACTS_TIMEOUT).await.unwrap_or_default();
+    // This host may have no route to the other family, nor to its own address behind NAT.
+    let own = settings.addresses().advertised();
+    addresses.retain(|ip| ip.is_ipv4() == own.is_ipv4());
+    let others = addresses.iter().filter(|ip| addresses.len() > 1 && **ip != own);
+    let probe = async |ip: &IpAddr| {
+        let connected = tokio::time::timeout(FACTS_TIMEOUT, TcpStream::connect((*ip, port))).await;
+        (!matches!(connected, Ok(Ok(_)))).then_some(*ip)
+    };
+    join_all(others.map(probe)).await.into_iter().flatten().collect()
+}
+
 async fn desk_limits(layout: &Layout, pops: &[PopStatus]) -> Vec<String> {
     let Ok(Some(Settings { id, roles, .. })) = Settings::load(layout) else { return Vec::new() };
     let mut limits = Vec::new();
     if let Ok(config) = DeskConfig::load(layout) {
+        if config.is_replicated() {
+            return Vec::from_iter(
+                config.has_recordings_in_directory().then(|| "recordings in a directory".into()),
+            );
+        }
         limits.extend((!config.has_postgres()).then(|| format!("SQLite on {id}")));
         limits.extend((!config.has_bucket()).then(|| format!("files in a directory on {id}")));
         let has_directory = config.has_recordings_in_directory();

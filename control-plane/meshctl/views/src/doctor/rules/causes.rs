@@ -212,7 +212,9 @@ fn follows_loss(at: &str, effect: &Finding, facts: &Facts) -> bool {
     let mut lost_pops = facts.pops.iter().filter(|pop| pop.is_lost && is_here(&pop.name));
     let mut lost_app_nodes = facts.app_nodes.iter().filter(|it| it.is_lost && is_here(&it.name));
     match effect.code {
-        "pop_lost" | "member_down" | "app_node_lost" | "node_crashed" => is_here(&effect.node),
+        "pop_lost" | "member_down" | "app_node_lost" | "node_crashed" | "desk_replication" => {
+            is_here(&effect.node)
+        }
         "no_quorum" => {
             let mut down = facts.members.iter().filter(|member| member.role.is_none()).peekable();
             down.peek().is_some() && down.all(|member| is_here(&member.name))

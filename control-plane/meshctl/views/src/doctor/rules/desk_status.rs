@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use mesh_host::diagnosis::Finding;
-use mesh_host::diagnosis::facts::{Activity, DeskFacts, Failure, ListenerFacts};
+use mesh_host::diagnosis::facts::{Activity, DeskFacts, Failure, ListenerFacts, ReplicationStatus};
 use meshctl_client::values::span;
 
+use super::causes::host;
 use super::desk;
 use super::web::RESTART_SECONDS;
-use crate::doctor::gather::Facts;
+use crate::doctor::gather::{Facts, PopStatus};
 
 /// Two nodes notice the same change at most this long apart.
 const SKEW_SECONDS: u64 = 15;
@@ -20,6 +21,7 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
     for reports in desks.values() {
         found.extend(outages(reports, RESTART_SECONDS, facts));
         found.extend(channels(reports));
+        found.extend(replication(reports, facts));
     }
     // Otherwise the finding about the whole desk names the host.
     if desks.values().all(|reports| is_served(reports)) {
@@ -99,6 +101,45 @@ fn channels(reports: &[(&str, &DeskFacts)]) -> Vec<Finding> {
         }
     }
     found.into_values().collect()
+}
+
+/// Returns a finding for each host of a replicated database that could not take over.
+fn replication(reports: &[(&str, &DeskFacts)], facts: &Facts) -> Vec<Finding> {
+    let mut statuses = reports.iter().filter_map(|(_, desk)| desk.status.replication.as_ref());
+    let Some(ReplicationStatus { active, standbys, problems }) = statuses.next() else {
+        return Vec::new();
+    };
+    let fix = "On that host: meshctl desk status, and journalctl -u voxmesh-database -u voxmesh-etcd -u voxmesh-desk. \
+        Replace a host that is gone for good.";
+    let at_risk = |host: &str, why: &str| {
+        let sentence =
+            format!("The workspace would not survive the loss of another host, because of {host}.");
+        Finding::new("desk_replication", &sentence, fix).at(host).because(why.to_owned())
+    };
+    let mut found = Vec::from_iter(problems.iter().map(|(host, why)| at_risk(host, why)));
+    if standbys.len() + 1 < ReplicationStatus::HOSTS {
+        // A lost host reports nothing, but its control node still has its vote.
+        let is_member = |pop: &&PopStatus| match &pop.facts {
+            Some(report) => report.proxy.as_ref().is_some_and(|proxy| proxy.desk.is_some()),
+            None => {
+                facts.members.iter().any(|it| !it.is_learner && host(&it.name, facts) == pop.name)
+            }
+        };
+        let members = facts.pops.iter().filter(is_member).map(|pop| &pop.name);
+        let is_missing = |id: &&String| *id != active && standbys.iter().all(|it| it.host != **id);
+        let why = format!("its database does not follow the primary on {active}");
+        let missing = Vec::from_iter(members.filter(is_missing).map(|id| at_risk(id, &why)));
+        let sentence = "The workspace would not survive the loss of another host, because its database has only two.";
+        let lacking = Finding::new("desk_replication", sentence, "Add a host: meshctl hosts add");
+        found.extend(if missing.is_empty() { vec![lacking] } else { missing });
+    }
+    if !standbys.iter().any(|standby| standby.is_synchronous) {
+        let sentence = "desk's database has no synchronous standby, so nothing can be stored.";
+        let fix = "Start voxmesh-database on another host, and let it reach the primary: see meshctl desk status.";
+        let finding = Finding::new("desk_no_standby", sentence, fix);
+        found.push(finding.because(format!("the primary is on {active}")));
+    }
+    found
 }
 
 /// Returns whether a failed request to desk is over, or is the effect of a fault that has another finding.

@@ -14,6 +14,7 @@ pub fn single_points(facts: &Facts) -> Vec<Finding> {
     let notes = notes.into_iter().chain([
         desk(facts),
         workspace(facts),
+        silent_addresses(facts),
         backups(facts),
         backup_hosts(facts),
         super::notifications::note(facts),
@@ -57,9 +58,16 @@ fn workspace(facts: &Facts) -> Option<Finding> {
     Some(Finding::new("workspace_one_host", sentence, fix).because(evidence))
 }
 
+fn silent_addresses(facts: &Facts) -> Option<Finding> {
+    let sentence = "The workspace's name also leads to addresses that do not answer.";
+    let fix = "Take them out of the DNS record until their hosts return. They can fail webhooks and the renewal of certificates.";
+    let addresses = facts.web.silent_addresses.iter().map(ToString::to_string);
+    about(Finding::new("workspace_address_silent", sentence, fix), addresses.collect())
+}
+
 fn desk(facts: &Facts) -> Option<Finding> {
     let sentence = "Logins, messages and customer data need one host.";
-    let fix = "meshctl up --database URL --files s3://BUCKET, then meshctl hosts add HOST --desk";
+    let fix = "With three hosts: meshctl desk replicate";
     about(Finding::new("desk_one_host", sentence, fix), facts.web.desk_limits.clone())
 }
 
