@@ -25,6 +25,9 @@ const STATUS_BYTES_MAX: usize = 1 << 20;
 pub struct Status {
     /// Empty for plain HTTP.
     pub certificates: Vec<CertificateStatus>,
+    /// The origin of the host that gets desk's requests instead of this host's desk.
+    #[serde(default)]
+    pub forwarding_to: Option<String>,
     pub(super) listeners: Vec<SocketAddr>,
     pub(super) data_dir: PathBuf,
 }
@@ -56,8 +59,10 @@ pub(crate) fn routes(proxy: Arc<Proxy>) -> Router {
 }
 
 fn status(proxy: &Proxy) -> Response {
+    let target = proxy.failover.as_ref().and_then(|failover| failover.target());
     mesh_web::request::json(&Status {
         certificates: proxy.certificates.statuses(),
+        forwarding_to: target.map(|link| link.origin.clone()),
         listeners: proxy.config.listeners().map(|(_, address)| address).collect(),
         data_dir: proxy.config.data_dir.clone(),
     })

@@ -14,6 +14,7 @@ use crate::acme;
 use crate::admin::{self, CertificateStatus};
 use crate::certificates::{self, Certificates};
 use crate::config::{Config, STATE_DIR};
+use crate::failover::key::Key;
 
 /// `User=` of the unit.
 const USER: &str = "voxmesh-proxy";
@@ -29,15 +30,17 @@ pub(crate) async fn run(file: &Path, config: &Config) -> Result<()> {
     if let Some(settings) = &config.acme {
         acme::check(settings, &config.data_dir)?;
     }
+    config.forwarding_key.as_deref().map(Key::read).transpose()?;
     check_access(file, config)?;
     check_ports(file, config).await
 }
 
 /// Root can use every file, so it asks as the user who will run the proxy.
 fn check_access(file: &Path, config: &Config) -> Result<()> {
-    let Config { data_dir, tls, acme, .. } = config;
+    let Config { data_dir, tls, acme, forwarding_key, .. } = config;
     let account_key = acme.as_ref().map(|acme| acme.account_key(data_dir));
     let mut needed = vec![("the configuration", file, Access::READ_OK)];
+    needed.extend(forwarding_key.as_deref().map(|key| ("forwarding_key", key, Access::READ_OK)));
     for tls in tls.iter() {
         needed.push(("tls.cert", &tls.cert, Access::READ_OK));
         needed.push(("tls.key", &tls.key, Access::READ_OK));

@@ -35,9 +35,12 @@ pub struct Config {
     trusted_proxies: Vec<Prefix>,
     /// Serves `/metrics`, `/healthz` and `/status` without a login. `meshctl doctor` needs it.
     pub admin: Option<SocketAddr>,
-    /// Holds the automatic certificates. Default: `/var/lib/voxmesh-proxy`.
+    /// Holds the automatic certificates and the list of hosts. Default: `/var/lib/voxmesh-proxy`.
     #[serde(default = "state_dir")]
     pub(super) data_dir: PathBuf,
+    /// A file with a secret of at least 16 characters, the same on all hosts that run desk. It turns on
+    /// [forwarding between them](/manual/https/#forwarding-between-hosts).
+    pub(super) forwarding_key: Option<PathBuf>,
     /// `sip`, `centre`, `api`, `desk` and `console`: a different loopback address for each service that this
     /// host runs.
     #[serde(default)]
@@ -144,7 +147,8 @@ impl Config {
             .acme
             .iter_mut()
             .flat_map(|acme| [&mut acme.account_key, &mut acme.ca, &mut acme.sip_certificate]);
-        for file in tls.chain(acme.flatten()).chain([&mut config.data_dir]) {
+        let own = config.forwarding_key.iter_mut().chain([&mut config.data_dir]);
+        for file in tls.chain(acme.flatten()).chain(own) {
             *file = dir.join(&file);
         }
         config.check_names()?;

@@ -1,7 +1,7 @@
-//! Forwards one request on a new loopback connection, and streams both bodies or the upgraded connection.
+//! Forwards one request on a new loopback connection or to another host, and streams both bodies or the upgraded connection.
 
 use std::error::Error as _;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,18 +19,19 @@ use hyper_util::rt::TokioIo;
 use mesh_host::http::{AUTHENTICATED, MinRate, TimedBody, TooSlow};
 use mesh_web::manual;
 use tokio::io::{AsyncWriteExt as _, copy, split};
-use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use crate::Proxy;
 use crate::config::Upstream;
+use crate::failover::key::{FORWARDED, PROBE};
+use crate::failover::link::{Link, SendError};
+use crate::failover::{Failover, HOSTS};
 use crate::limits::{Busy, Slot};
-use crate::metrics::Reason;
-use crate::route::{self, Peer, X_FORWARDED_FOR, X_FORWARDED_PROTO};
-use crate::upstream::UpstreamSocket;
+use crate::metrics::{Metrics, Reason};
+use crate::route::{self, Peer, Source, X_FORWARDED_FOR, X_FORWARDED_PROTO};
+use crate::upstream::{self, RequestBody};
+use crate::{Proxy, refusal};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// From the latest byte of the request to the head of the response. desk's slowest requests take 120 s.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(180);
 /// Later than the upstreams, which answer in their own format.
@@ -48,7 +49,8 @@ const HOP_BY_HOP: [&str; 8] = [
     "upgrade",
 ];
 /// Other claims about the client, and `Expect`, which this server has answered.
-const NOT_FORWARDED: [&str; 4] = ["expect", "forwarded", "x-forwarded-host", "x-real-ip"];
+const NOT_FORWARDED: [&str; 6] =
+    ["expect", "forwarded", "x-forwarded-host", "x-real-ip", FORWARDED, PROBE];
 
 pub(crate) async fn request(
     proxy: &Proxy,
@@ -68,8 +70,25 @@ pub(crate) async fn request(
     {
         return manual::serve(head.uri.path(), &head.headers).await;
     }
-    let client = route::client(&head.headers, peer, config);
-    let scheme = route::scheme(&head.headers, peer, config);
+    let failover = proxy.failover.as_deref().filter(|_| upstream == Upstream::Desk);
+    if let Some(failover) = failover
+        && let Some(response) = failover.answer_probe(host, &head.headers).await
+    {
+        busy.exempt_from_address_limit();
+        return response;
+    }
+    let forwarded = failover.and_then(|failover| failover.key.verify_source(host, &head.headers));
+    let is_forwarded = forwarded.is_some();
+    if is_forwarded {
+        busy.exempt_from_address_limit();
+        metrics.count_forwarded(false);
+    }
+    let source = forwarded.unwrap_or_else(|| Source {
+        client: route::client(&head.headers, peer, config),
+        scheme: route::scheme(&head.headers, peer, config),
+        host: host.clone(),
+    });
+    let is_navigation = refusal::is_navigation(&head);
     let upgrade = head.extensions.remove::<OnUpgrade>().filter(|_| is_websocket(&head.headers));
     let forward = async {
         let address = config.upstreams.address(upstream).ok_or(Reason::NoUpstream)?;
@@ -79,19 +98,32 @@ pub(crate) async fn request(
             Upstream::Console => &pools.console,
             Upstream::Desk => &pools.requests,
         };
-        let slot = pool.take(client, &busy)?;
-        rewrite(&mut head, host, client, scheme, upgrade.is_some())?;
+        let slot = pool.take(source.client, &busy)?;
+        rewrite(&mut head, &source, upgrade.is_some())?;
         if !matches!(upstream, Upstream::Desk | Upstream::Console) {
             // These share desk's origin, but must not see its sessions.
             head.headers.remove(header::COOKIE);
         }
-        let socket = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
-        let socket = socket.ok().and_then(Result::ok).ok_or(Reason::UpstreamDown)?;
-        relay(exchange(socket, head, body).await?, upgrade, slot, busy)
+        // A second hop could form a loop.
+        let failover = failover.filter(|_| !is_forwarded);
+        let send = |request| send(request, address, failover, &source, metrics);
+        let mut response = exchange(head, body, send).await?;
+        if response.headers().contains_key(AUTHENTICATED) {
+            slot.trust();
+        }
+        // The proxy that has the client's connection needs it for its own limits.
+        if !is_forwarded {
+            response.headers_mut().remove(AUTHENTICATED);
+        }
+        relay(response, upgrade, slot, busy)
     };
     let response = forward.await.unwrap_or_else(|reason| {
         metrics.count_drop(reason);
-        refusal(reason, upstream.description())
+        let mut page = refusal::page(reason, upstream.description());
+        if is_navigation {
+            refusal::add_refresh(&mut page);
+        }
+        page
     });
     metrics.count_response(upstream, response.status());
     response
@@ -102,13 +134,7 @@ fn is_websocket(headers: &HeaderMap) -> bool {
     headers.get(header::UPGRADE).is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"))
 }
 
-fn rewrite(
-    head: &mut Parts,
-    host: &Authority,
-    client: IpAddr,
-    scheme: &str,
-    is_upgrade: bool,
-) -> Result<(), Reason> {
+fn rewrite(head: &mut Parts, source: &Source, is_upgrade: bool) -> Result<(), Reason> {
     head.version = Version::HTTP_11;
     head.uri = head.uri.path_and_query().cloned().map_or_else(Uri::default, Uri::from);
     let headers = &mut head.headers;
@@ -116,6 +142,7 @@ fn rewrite(
     for name in NOT_FORWARDED {
         headers.remove(name);
     }
+    let Source { client, scheme, host } = source;
     let client = client.to_string();
     let own = [("host", host.as_str()), (X_FORWARDED_FOR, &client), (X_FORWARDED_PROTO, scheme)];
     for (name, value) in own {
@@ -123,8 +150,6 @@ fn rewrite(
     }
     if is_upgrade {
         add_upgrade(headers);
-    } else {
-        headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     Ok(())
 }
@@ -147,17 +172,11 @@ fn add_upgrade(headers: &mut HeaderMap) {
     headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
 }
 
-async fn exchange(
-    socket: TcpStream,
+async fn exchange<F: Future<Output = Result<hyper::Response<Incoming>, Reason>>>(
     head: Parts,
     body: Incoming,
+    send: impl FnOnce(Request<RequestBody>) -> F,
 ) -> Result<hyper::Response<Incoming>, Reason> {
-    let _ = socket.set_nodelay(true);
-    let handshake =
-        hyper::client::conn::http1::handshake(TokioIo::new(UpstreamSocket(socket))).await;
-    let (mut sender, connection) = handshake.map_err(|_| Reason::UpstreamFailed)?;
-    // It ends when the response has been read or dropped.
-    tokio::spawn(connection.with_upgrades());
     let progress = Arc::new(Notify::new());
     let sent = progress.clone();
     let body = TimedBody::new(body, BODY_RATE).map_frame(move |frame| {
@@ -166,17 +185,52 @@ async fn exchange(
     });
     let stalled = async { while timeout(RESPONSE_TIMEOUT, progress.notified()).await.is_ok() {} };
     tokio::select! {
-        response = sender.send_request(Request::from_parts(head, body)) => response.map_err(|error| reason_for(&error)),
+        response = send(Request::from_parts(head, body.boxed_unsync())) => response,
         () = stalled => Err(Reason::UpstreamTimeout),
     }
 }
 
-fn reason_for(error: &hyper::Error) -> Reason {
+async fn send(
+    mut request: Request<RequestBody>,
+    address: SocketAddr,
+    failover: Option<&Failover>,
+    source: &Source,
+    metrics: &Metrics,
+) -> Result<hyper::Response<Incoming>, Reason> {
+    let mut target = failover.and_then(Failover::target);
+    if target.is_none() {
+        if let Some(mut sender) = upstream::connect(address).await {
+            let close = HeaderValue::from_static("close");
+            request.headers_mut().entry(header::CONNECTION).or_insert(close);
+            let response = sender.send_request(request).await;
+            return response.map_err(|error| reason_for(&error, Reason::UpstreamFailed));
+        }
+        target = failover.inspect(|it| it.set_desk_serving(false)).and_then(Failover::target);
+    }
+    let (failover, link) = failover.zip(target).ok_or(Reason::UpstreamDown)?;
+    failover.key.sign_source(&link.authority, source, request.headers_mut());
+    metrics.count_forwarded(true);
+    send_to_host(request, &link).await
+}
+
+async fn send_to_host(
+    mut request: Request<RequestBody>,
+    link: &Arc<Link>,
+) -> Result<hyper::Response<Incoming>, Reason> {
+    let host = link.authority.parse().map_err(|_| Reason::ForwardingFailed)?;
+    request.headers_mut().insert(header::HOST, host);
+    link.send(request).await.map_err(|error| match error {
+        SendError::Connect(_) => Reason::ForwardingFailed,
+        SendError::Http(error) => reason_for(&error, Reason::ForwardingFailed),
+    })
+}
+
+fn reason_for(error: &hyper::Error, otherwise: Reason) -> Reason {
     match error.source() {
         Some(cause) if cause.is::<TooSlow>() => Reason::TooSlow,
         // A "user" error is one of the request's body.
         _ if error.is_user() => Reason::BadRequest,
-        _ => Reason::UpstreamFailed,
+        _ => otherwise,
     }
 }
 
@@ -188,9 +242,7 @@ fn relay(
 ) -> Result<Response, Reason> {
     *response.version_mut() = Version::HTTP_11;
     remove_hop_by_hop(response.headers_mut());
-    if response.headers_mut().remove(AUTHENTICATED).is_some() {
-        slot.trust();
-    }
+    response.headers_mut().remove(HOSTS);
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let client = upgrade.ok_or(Reason::UpstreamFailed)?;
         tokio::spawn(tunnel(client, hyper::upgrade::on(&mut response), slot, busy));
@@ -216,44 +268,4 @@ async fn tunnel(client: OnUpgrade, upstream: OnUpgrade, _slot: Slot, busy: Busy)
         _ = copy(&mut from_upstream, &mut to_client) => {}
     }
     let _ = timeout(CLOSE_TIMEOUT, to_client.shutdown()).await;
-}
-
-/// Returns the page for a request that was not forwarded. It repeats nothing of the request.
-pub(crate) fn refusal(reason: Reason, service: &str) -> Response {
-    let (status, problem) = match reason {
-        Reason::BadRequest => (StatusCode::BAD_REQUEST, "cannot accept this request."),
-        Reason::TooSlow => {
-            (StatusCode::REQUEST_TIMEOUT, "did not get the whole request in time. Send it again.")
-        }
-        Reason::UnknownHost => (
-            StatusCode::MISDIRECTED_REQUEST,
-            "does not serve this name.\n\nAdministrators: add it to `names` in proxy.toml. A web \
-             server in front must pass on the Host header.",
-        ),
-        Reason::NoUpstream => (StatusCode::NOT_FOUND, "does not run on this host."),
-        Reason::AddressLimit => (
-            StatusCode::TOO_MANY_REQUESTS,
-            "has too many connections from your address. Try again in a moment.",
-        ),
-        Reason::AcceptFailed
-        | Reason::Evicted
-        | Reason::TlsHandshakeFailed
-        | Reason::TotalLimit => {
-            (StatusCode::SERVICE_UNAVAILABLE, "is busy. Try again in a moment.")
-        }
-        Reason::UpstreamDown | Reason::UpstreamFailed => (
-            StatusCode::BAD_GATEWAY,
-            "is not answering. It may be restarting, so try again in a moment.\n\nAdministrators: \
-             run `meshctl doctor` on this host.",
-        ),
-        Reason::UpstreamTimeout => (StatusCode::GATEWAY_TIMEOUT, "took too long to answer."),
-    };
-    let mut response = mesh_host::http::plain(status, format!("{service} {problem}\n"));
-    let headers = response.headers_mut();
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
-    if matches!(status.as_u16(), 429 | 502 | 503) {
-        headers.insert(header::RETRY_AFTER, HeaderValue::from_static("2"));
-    }
-    response
 }

@@ -1,17 +1,20 @@
 //! `meshctl proxy`: one HTTPS port for the POP, application node, desk and gateway of this host.
 //!
-//! It holds no key of the mesh and forwards only to loopback. It speaks HTTP/1.1, and leaves out HTTP/2,
-//! caching and load balancing.
+//! It holds no certificate of the mesh. It forwards to loopback, and with `forwarding_key` also to another host's
+//! proxy while this host's desk does not serve. It speaks HTTP/1.1, and leaves out HTTP/2, caching and load
+//! balancing.
 
 mod acme;
 pub mod admin;
 pub mod certificates;
 mod check;
 pub mod config;
+mod failover;
 mod forward;
 mod limits;
 mod listener;
 mod metrics;
+mod refusal;
 mod route;
 mod upstream;
 
@@ -30,6 +33,7 @@ use tokio::sync::watch;
 use self::acme::Acme;
 use self::certificates::Certificates;
 use self::config::Config;
+use self::failover::Failover;
 use self::limits::Pools;
 use self::listener::Port;
 use self::metrics::Metrics;
@@ -53,6 +57,7 @@ struct Proxy {
     config: Config,
     certificates: Arc<Certificates>,
     acme: Option<Acme>,
+    failover: Option<Arc<Failover>>,
     pools: Pools,
     metrics: Metrics,
 }
@@ -93,7 +98,9 @@ async fn serve(config: Config) -> Result<()> {
     let acme = config.acme.as_ref().map(|acme| Acme::open(acme, &config.data_dir)).transpose()?;
     let acceptor = config.has_tls().then(|| certificates.clone().acceptor()).transpose()?;
     let pools = Pools::new(config.limits);
-    let proxy = Arc::new(Proxy { config, certificates, acme, pools, metrics: Metrics::default() });
+    let failover = Failover::start(&config)?;
+    let metrics = Metrics::default();
+    let proxy = Arc::new(Proxy { config, certificates, acme, failover, pools, metrics });
     let retry = watch::Sender::new(());
     acme::start(&proxy, &retry);
     tokio::spawn(listener::serve(main, Port::Main(acceptor), proxy.clone()));

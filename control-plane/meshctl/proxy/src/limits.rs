@@ -61,7 +61,7 @@ struct IdleConnections {
 }
 
 pub(crate) struct Connection {
-    _slot: Slot,
+    slot: Mutex<Slot>,
     idle: Arc<Mutex<IdleConnections>>,
     /// Its latest key among the idle connections.
     idle_key: AtomicU64,
@@ -71,7 +71,7 @@ pub(crate) struct Connection {
 /// Keeps a connection from being evicted as idle, until it is dropped.
 pub(crate) struct Busy(Arc<Connection>);
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -104,7 +104,7 @@ impl Pools {
             oldest.inspect(|(_, eviction)| eviction.notify_one()).is_some()
         })?;
         let connection = Connection {
-            _slot: slot,
+            slot: Mutex::new(slot),
             idle: self.idle.clone(),
             idle_key: AtomicU64::new(0),
             eviction: Arc::default(),
@@ -162,18 +162,29 @@ impl Slot {
     pub(super) fn trust(&self) {
         self.peer.iter().for_each(Peer::trust);
     }
-}
 
-impl Drop for Slot {
-    fn drop(&mut self) {
+    fn release_address(&mut self) {
+        let Some(address) = self.address.take() else { return };
         let mut usage = lock(&self.pool.usage);
-        usage.total -= 1;
-        if let Some(address) = self.address
-            && let Some(count) = usage.by_address.remove(&address)
+        if let Some(count) = usage.by_address.remove(&address)
             && count > 1
         {
             usage.by_address.insert(address, count - 1);
         }
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.release_address();
+        lock(&self.pool.usage).total -= 1;
+    }
+}
+
+impl Busy {
+    /// Stops counting the connection for its address: another host's proxy carries many clients.
+    pub(super) fn exempt_from_address_limit(&self) {
+        lock(&self.0.slot).release_address();
     }
 }
 

@@ -25,7 +25,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::limits::{Busy, Connection};
 use crate::metrics::Reason;
 use crate::route::{self, Peer};
-use crate::{Proxy, forward};
+use crate::{Proxy, forward, refusal};
 
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -119,7 +119,7 @@ impl Client {
             let response = self.respond(request, peer, self.connection.begin_request()).await;
             Ok::<_, Infallible>(response.unwrap_or_else(|reason| {
                 self.proxy.metrics.count_drop(reason);
-                forward::refusal(reason, "This server")
+                refusal::page(reason, "This server")
             }))
         });
         let mut http = http1::Builder::new();

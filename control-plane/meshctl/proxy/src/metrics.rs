@@ -8,6 +8,7 @@ use axum::http::StatusCode;
 use crate::config::Upstream;
 
 const DROPS: &str = "proxy_drops_total";
+const FORWARDED: &str = "proxy_forwarded_requests_total";
 const ORDERS: &str = "proxy_certificate_orders_total";
 const RESPONSES: &str = "proxy_responses_total";
 
@@ -18,6 +19,7 @@ pub(crate) enum Reason {
     AddressLimit,
     BadRequest,
     Evicted,
+    ForwardingFailed,
     NoUpstream,
     TlsHandshakeFailed,
     TooSlow,
@@ -35,6 +37,7 @@ impl Reason {
             Self::AddressLimit => "address_limit",
             Self::BadRequest => "bad_request",
             Self::Evicted => "evicted",
+            Self::ForwardingFailed => "forwarding_failed",
             Self::NoUpstream => "no_upstream",
             Self::TlsHandshakeFailed => "tls_handshake_failed",
             Self::TooSlow => "too_slow",
@@ -61,6 +64,13 @@ impl Metrics {
         self.count(RESPONSES, labels);
     }
 
+    pub(super) fn count_forwarded(&self, is_sent: bool) {
+        self.count(
+            FORWARDED,
+            format!("direction=\"{}\"", if is_sent { "sent" } else { "received" }),
+        );
+    }
+
     pub(super) fn count_order(&self, is_issued: bool) {
         self.count(ORDERS, format!("result=\"{}\"", if is_issued { "issued" } else { "failed" }));
     }
@@ -73,7 +83,7 @@ impl Metrics {
     pub(super) fn render(&self) -> String {
         let counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut text = String::new();
-        for name in [DROPS, ORDERS, RESPONSES] {
+        for name in [DROPS, FORWARDED, ORDERS, RESPONSES] {
             text += &format!("# TYPE {name} counter\n");
             for ((_, labels), count) in counts.iter().filter(|((of, _), _)| *of == name) {
                 text += &format!("{name}{{{labels}}} {count}\n");

@@ -22,6 +22,13 @@ pub(crate) struct Peer {
     pub(super) server_name: Option<String>,
 }
 
+/// What an upstream is told about the client's request.
+pub(crate) struct Source {
+    pub(super) client: IpAddr,
+    pub(super) scheme: &'static str,
+    pub(super) host: Authority,
+}
+
 /// Returns the request's host, if it is ours and the request is unambiguous (RFC 9112 §3.2).
 pub(crate) fn host(head: &Parts, peer: &Peer, config: &Config) -> Result<Authority, Reason> {
     let mut hosts = head.headers.get_all(HOST).iter();

@@ -3,6 +3,7 @@
 mod bodies;
 mod calls;
 mod certificates;
+mod failover;
 mod phones;
 mod site;
 mod upstream;

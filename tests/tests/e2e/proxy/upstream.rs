@@ -26,10 +26,19 @@ pub(super) fn start(names: &[&str]) -> Result<()> {
     Ok(())
 }
 
-fn serve(name: &str, mut socket: TcpStream) -> Result<()> {
+fn serve(name: &str, socket: TcpStream) -> Result<()> {
     socket.set_nodelay(true)?;
     let mut input = Connection(BufReader::new(Box::new(socket.try_clone()?)));
-    let mut request = input.read_until("\r\n\r\n")?;
+    let request = input.read_until("\r\n\r\n")?;
+    respond(name, request, input, socket)
+}
+
+pub(super) fn respond(
+    name: &str,
+    mut request: String,
+    mut input: Connection,
+    mut socket: TcpStream,
+) -> Result<()> {
     let key = request.lines().filter_map(|line| line.split_once(": "));
     let key = key.into_iter().find(|(name, _)| name.eq_ignore_ascii_case("sec-websocket-key"));
     if let Some((_, key)) = key {
