@@ -115,7 +115,12 @@ pub(crate) async fn request(
         if !is_forwarded {
             response.headers_mut().remove(AUTHENTICATED);
         }
-        relay(response, upgrade, slot, busy)
+        let mut response = relay(response, upgrade, slot, busy)?;
+        // Until a standby is promoted, its desk's 503 is the page that users see.
+        if is_navigation && failover.is_some() {
+            refusal::add_refresh(&mut response);
+        }
+        Ok(response)
     };
     let response = forward.await.unwrap_or_else(|reason| {
         metrics.count_drop(reason);

@@ -174,7 +174,8 @@ fn streams_to_a_silent_host_end_but_outlast_a_short_outage() -> Result<()> {
         assert_ends(events);
         let ended = socket.read().err().context("the WebSocket is open")?;
         assert!(!format!("{ended:?}").contains("WouldBlock"), "{ended}");
-        assert!(standby.request("GET /", NAME, "")?.starts_with("HTTP/1.1 503"));
+        let own = standby.request("GET /", NAME, "Accept: text/html\r\n")?;
+        assert!(own.starts_with("HTTP/1.1 503") && own.contains("refresh: 5\r"), "{own}");
         site.services[1].signal(Signal::CONT)?;
         until_forwarding(site, A, Some(B))
     })

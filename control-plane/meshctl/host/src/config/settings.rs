@@ -77,7 +77,7 @@ pub struct Settings {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) sip_tls: bool,
     // 0.4.0 refuses a backup or a host file that has the key.
-    /// Whether the proxy [forwards to another host's desk](/manual/https/#several-hosts-with-desk) while its own does
+    /// Whether the proxy [forwards to another host's desk](/manual/https/#forwarding-between-hosts) while its own does
     /// not serve. `hosts add --desk` and `desk replicate` turn it on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) forwards: bool,
