@@ -4,15 +4,16 @@
 //! The test must have network and mount namespaces of its own, with a bridge named `lan`.
 
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use tempfile::TempDir;
 
 /// Runs the container until its standard input ends. Each systemd needs control groups of its own.
 const BOOT: &str = r#"
-mkdir upper work root
+mkdir -p upper work root
 mount -t overlay -o lowerdir="$1",upperdir=upper,workdir=work root root
 groups=$(findmnt -rn -o TARGET,FSTYPE,OPTIONS | awk "/ cgroup2 |name=systemd/ { print \$1 \"/voxmesh-$$\" }")
 mkdir $groups
@@ -57,7 +58,14 @@ impl Default for Debian {
 #[derive(Debug)]
 pub struct Container {
     namespace_holder: Child,
-    _dir: TempDir,
+    disk: Arc<Disk>,
+}
+
+/// What a machine has written, on top of its root file system.
+#[derive(Debug)]
+pub struct Disk {
+    base: PathBuf,
+    dir: TempDir,
 }
 
 impl Container {
@@ -68,17 +76,25 @@ impl Container {
             Debian::Trixie => "../tools/debian-13",
         });
         ensure!(debian.exists(), "there is no root file system yet. Type: tests/run debian");
-        let dir = tempfile::tempdir()?;
+        Self::boot_from(Arc::new(Disk { base: debian, dir: tempfile::tempdir()? }), address, shared)
+    }
+
+    /// Kills all its processes, and returns its disk.
+    pub fn power_off(self) -> Arc<Disk> {
+        self.disk.clone()
+    }
+
+    pub fn boot_from(disk: Arc<Disk>, address: &str, shared: &Path) -> Result<Self> {
         let log = shared.join(format!("{address}.log"));
         let namespace_holder = Command::new("sh")
             .args(["-ec", BOOT, "boot"])
-            .args([&debian, shared, Path::new(address)])
-            .current_dir(dir.path())
+            .args([&disk.base, shared, Path::new(address)])
+            .current_dir(disk.dir.path())
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(File::create(&log)?)
             .spawn()?;
-        let mut container = Self { namespace_holder, _dir: dir };
+        let mut container = Self { namespace_holder, disk };
         while !shared.join(format!("{address}.pid")).exists() {
             ensure!(
                 container.namespace_holder.try_wait()?.is_none(),

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use chaos::peers::browser::{Browser, Page};
-use chaos::peers::check_installed;
+use chaos::peers::postgres::Postgres;
 use chaos::peers::sipp::Sipp;
-use chaos::process::{Process, start_in};
+use chaos::process::start_in;
 use chaos::wait::eventually;
 use tests::cloud::{ACME, CARRIER, Cloud};
 use tests::console::{self, shows};
@@ -22,7 +22,8 @@ use crate::machine::{TIMEOUT, run_apart};
 
 pub(super) const NAME: &str = "voice.example.com";
 /// The ids and regions of servers 1 to 4.
-const HOSTS: [[&str; 2]; 4] = [["fra1", "eu"], ["iad1", "us"], ["sin1", "ap"], ["ams1", "eu"]];
+pub(super) const HOSTS: [[&str; 2]; 4] =
+    [["fra1", "eu"], ["iad1", "us"], ["sin1", "ap"], ["ams1", "eu"]];
 pub(super) const THREE_VOTERS: &str = "test $(meshctl hosts list | grep -c ' up .* voter') = 3";
 const VISITOR: &str = "-H 'Authorization: Bearer 0123456789abcdef0123456789abcdef'";
 
@@ -193,43 +194,9 @@ pub(super) async fn answer_test_call(browser: &Browser, agent: &Page) -> Result<
     Ok(caller)
 }
 
-/// Starts the three hosts of deploy/patroni, of which the first is the primary.
-async fn start_patroni(cloud: &Cloud) -> Result<Vec<Process>> {
-    check_installed("patroni", "patroni")?;
-    let start = |n| {
-        let line = format!(
-            "--mount --pid --mount-proc --kill-child sh {} {n} {}",
-            beside("patroni.sh").display(),
-            tests::root().join("deploy/patroni").display()
-        );
-        start_in(
-            cloud.dir(),
-            &format!("db{n}"),
-            "unshare",
-            line.split(' ').map(Into::into).collect(),
-        )
-    };
-    let mut all = (1..=3).map(start).collect::<Result<Vec<_>, _>>()?;
-    until(|| {
-        cloud.run("for n in 1 2 3; do curl -fs 198.51.100.3$n:8008/sync && exit; done; exit 1")
-    })
-    .await?;
-    let primary = cloud.run(
-        "for n in 1 2 3; do ! curl -fso /dev/null 198.51.100.3$n:8008/primary || echo $n; done",
-    )?;
-    let primary: usize = primary.trim().parse()?;
-    cloud.run(&format!(
-        r#"setpriv --reuid=postgres psql -h $PWD/db{primary}/run -v ON_ERROR_STOP=1 \
-             -c "CREATE ROLE desk LOGIN PASSWORD 'a secret'" -c 'CREATE DATABASE desk OWNER desk'
-           echo 198.51.100.3{primary}/24 > primary"#
-    ))?;
-    all.swap(0, primary - 1);
-    Ok(all)
-}
-
 #[test]
-fn long_desk_on_patroni_survives_the_first_host_and_the_primary() {
-    run_apart("up::hosts::long_desk_on_patroni_survives_the_first_host_and_the_primary", async {
+fn long_desk_on_a_managed_database_survives_the_first_host() {
+    run_apart("up::hosts::long_desk_on_a_managed_database_survives_the_first_host", async {
         let (mut cloud, printed) = first_host(&format!("--host-name fra1.{NAME}")).await?;
         admit_hosts(&cloud, 1)?;
         let curl = format!("curl -fsS -m 3 --cacert root.pem https://{NAME}");
@@ -245,20 +212,22 @@ fn long_desk_on_patroni_survives_the_first_host_and_the_primary() {
         expect(&refusal(add(&cloud, 1, 2, "--desk"))?, &["first run `meshctl up --database"])?;
         add(&cloud, 1, 2, "")?;
 
-        let mut database = start_patroni(&cloud).await?;
+        let database = Postgres::start().await?;
+        cloud.publish("db.example.com", database.port)?;
         let arguments =
             "-m moto.server -H 198.51.100.1 -p 9000".split(' ').map(Into::into).collect();
         let _moto = start_in(cloud.dir(), "moto", &std::env::var("VOXMESH_S3")?, arguments)?;
         until(|| cloud.run("curl -fsS http://198.51.100.1:9000")).await?;
         cloud.run("curl -fsS -X PUT http://198.51.100.1:9000/desk")?;
-        let urls = [1, 2, 3].map(|n| format!("postgres://desk@198.51.100.3{n}/desk")).join(",");
+        let url = format!("postgres://desk@db.example.com:{}/desk", database.port);
         let up = format!(
             "AWS_ENDPOINT_URL=http://198.51.100.1:9000 AWS_ALLOW_HTTP=true AWS_ACCESS_KEY_ID=desk \
-             AWS_SECRET_ACCESS_KEY=secret meshctl up --database {urls} --files s3://desk/eu"
+             AWS_SECRET_ACCESS_KEY=secret meshctl up --database {url} --files s3://desk/eu"
         );
-        let wrong = cloud.refused(1, &format!("PGPASSWORD=wrong {up}"))?;
-        expect(&wrong, &["password authentication failed", "keeps its old storage"])?;
+        let wrong = cloud.refused(1, &up)?;
+        expect(&wrong, &["does not exist", "keeps its old storage"])?;
         until(|| cloud.run(&format!("{curl}/healthz"))).await?;
+        database.query("CREATE DATABASE desk").await?;
         println!("{}", cloud.on(1, &format!("PGPASSWORD='a secret' {up}"))?);
         expect(&add(&cloud, 1, 2, "--desk")?, &["proxy, desk.", "health check"])?;
         add(&cloud, 1, 3, "--desk")?;
@@ -266,15 +235,16 @@ fn long_desk_on_patroni_survives_the_first_host_and_the_primary() {
         until(|| cloud.on(3, THREE_VOTERS)).await?;
         until(|| cloud.refused(1, "meshctl doctor | grep desk_one_host")).await?;
         until(|| cloud.run(&format!("{curl}/healthz --resolve {NAME}:443:203.0.113.2"))).await?;
+        cloud.on(3, "systemctl stop voxmesh-desk")?;
+        let read = format!("{curl}/chat/web/messages {VISITOR} --resolve {NAME}:443:203.0.113.3");
+        until(|| cloud.run(&format!("{read} | grep -F text0."))).await?;
 
         let script =
             format!("for n in $(seq 50); do ! {write} || echo $n >> acknowledged; sleep 0.2; done");
         let writer = start_in(cloud.dir(), "writer", "sh", vec!["-c".into(), script])?;
         until(|| cloud.run("test $(wc -l < acknowledged) -gt 10")).await?;
         let began = Instant::now();
-        cloud.run("ip address del $(cat primary) dev wan")?;
-        database[0].signal(chaos::process::Signal::KILL)?;
-        cloud.destroy(1);
+        cloud.power_off(1)?;
         cloud.resolve(NAME, "203.0.113.2")?;
         let (_, secret) = link_in(&printed)?.split_once("#login=").context("no secret")?;
         let login = format!(
@@ -290,7 +260,6 @@ fn long_desk_on_patroni_survives_the_first_host_and_the_primary() {
              for n in $(cat acknowledged); do grep -qF text$n. stored; done; wc -l < acknowledged"
         );
         println!("acknowledged and stored: {}", cloud.run(&check)?);
-        database.clear();
         Ok(())
     });
 }

@@ -11,6 +11,7 @@ mod manual;
 mod notifications;
 mod pairs;
 mod partition;
+mod replication;
 mod server;
 mod tls;
 mod trunks;

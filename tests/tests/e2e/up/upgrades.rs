@@ -14,7 +14,7 @@ use crate::machine::{TIMEOUT, logged, run_apart};
 
 const BIN: &str = "/var/lib/user/bin";
 /// How long Go's resolver keeps /etc/hosts.
-const PEBBLE_HOSTS_CACHE: std::time::Duration = std::time::Duration::from_secs(5);
+pub(super) const PEBBLE_HOSTS_CACHE: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Gives programs a new file, as an installation does.
 pub(super) fn install(dir: &str, programs: &str) -> String {
