@@ -27,6 +27,8 @@ const SETTLE_MS = 50;
 const MAX_CONSOLE_GZIP_BYTES = 110_000;
 const MAX_DESK_GZIP_BYTES = 220_000;
 const MAX_WIDGET_GZIP_BYTES = 15_000;
+/** Each line break costs about three bytes after compression. */
+const DESK_LINE_LIMIT = 8000;
 const BROWSER = /** @type {const} */ ({
   bundle: true,
   format: "esm",
@@ -94,7 +96,11 @@ const withoutUnusedTokens = (css) =>
  * opened before an upgrade cannot link the new administration pages, and so asks for a reload.
  */
 function deskScripts() {
-  const files = bundleFiles(DESK, "src/main.tsx", { splitting: true, chunkNames: "[name]" });
+  const files = bundleFiles(DESK, "src/main.tsx", {
+    splitting: true,
+    chunkNames: "[name]",
+    lineLimit: DESK_LINE_LIMIT,
+  });
   const { "main.js": main, "chunk.js": shared = "", "admin.js": admin, ...others } = files;
   if (Object.keys(others).length > 0) throw new Error(`desk serves no ${Object.keys(others)}`);
   const version = `v${createHash("sha256").update(shared).digest("hex").slice(0, 12)}`;
@@ -111,6 +117,15 @@ function deskScripts() {
  * @param {string} entry
  */
 const page = (source, entry) => `${read(`${source}/${entry}`)}<!-- ${generated(source)} -->\n`;
+
+/**
+ * Returns the source by which a content security policy allows a page's inline script.
+ * @param {string} html
+ */
+function inlineScriptHash(html) {
+  const script = /<script>(.*?)<\/script>/s.exec(html)?.[1] ?? "";
+  return `sha256-${createHash("sha256").update(script).digest("base64")}`;
+}
 
 /**
  * Returns a file for each language of a folder. English is part of the pages.
@@ -200,6 +215,7 @@ function distribution() {
   return Object.entries({
     ...consoleFiles,
     ...deskFiles,
+    [`${DESK}/dist/inline-script.hash`]: inlineScriptHash(read(`${DESK}/src/index.html`)),
     [`${DESK}/dist/admin.js`]: scripts.admin,
     ...catalogues,
     ...translations(ADMIN_CATALOGUES, "-admin"),

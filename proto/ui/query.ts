@@ -33,6 +33,9 @@ export class Problem extends Error {
 export const asProblem = (error: unknown) =>
   error instanceof Problem ? error : new Problem(0, String(error));
 
+export const isOutage = (error: unknown) =>
+  error instanceof Problem && (error.status === 0 || error.status >= 500);
+
 /** The last good response, and the failure since then, if any. */
 export interface Query<T> {
   data?: T;
@@ -166,8 +169,9 @@ function refreshAll() {
 }
 
 /** Fetches at once the responses that a change concerns. */
-export function refreshWhere(isConcerned: (source: Source) => boolean) {
-  for (const poller of pollers.values()) if (isConcerned(poller.source)) poller.refresh();
+export function refreshWhere(isConcerned: (source: Source, error?: Problem) => boolean) {
+  for (const poller of pollers.values())
+    if (isConcerned(poller.source, poller.result.error)) poller.refresh();
 }
 
 /** Follows what `load` returns for a key. With an empty key it asks nothing. */

@@ -103,8 +103,9 @@ pub(crate) fn router(desk: &Arc<Desk>) -> Result<Router> {
 
 fn content_security_policy(desk: &Desk) -> HeaderValue {
     let policy = format!(
-        "default-src 'self'; connect-src 'self' {}; img-src 'self' data:; media-src 'self' blob:; \
-         worker-src blob:; base-uri 'none'; frame-ancestors 'none'",
+        "default-src 'self'; script-src 'self' '{}'; connect-src 'self' {}; img-src 'self' data:; \
+         media-src 'self' blob:; worker-src blob:; base-uri 'none'; frame-ancestors 'none'",
+        include_str!("../web/dist/inline-script.hash"),
         Sockets::of(desk).policy_sources
     );
     policy.try_into().unwrap_or(HeaderValue::from_static("default-src 'none'"))

@@ -117,6 +117,11 @@ export class Agent extends EventTarget {
     phone.addEventListener("change", () => this.#update(), { signal: this.#closing.signal });
   }
 
+  /** Replaces `nodes` for later connections. The present one stays. */
+  setNodes(nodes: string[]): void {
+    this.#connection.setUrls(nodes);
+  }
+
   /** Returns the router's time in Unix milliseconds, for countdowns. */
   now(): number {
     return Date.now() + this.#clockOffsetMs;

@@ -28,7 +28,8 @@ function checkUrls(option: string, urls: string[]): void {
 
 /** A WebSocket that moves on to the next of its URLs when it closes or falls silent. */
 export class Connection {
-  readonly #urls: string[];
+  readonly #option: string;
+  #urls: string[];
   readonly #protocols: string[];
   readonly #handler: ConnectionHandler;
   #socket: WebSocket | undefined;
@@ -47,6 +48,7 @@ export class Connection {
   /** `option` names the URLs in errors. */
   constructor(option: string, urls: string[], protocols: string[], handler: ConnectionHandler) {
     checkUrls(option, urls);
+    this.#option = option;
     this.#urls = [...urls];
     this.#protocols = protocols;
     this.#handler = handler;
@@ -54,6 +56,18 @@ export class Connection {
 
   get url(): string {
     return this.#urls[this.#index] ?? "";
+  }
+
+  /** Keeps the present socket, and its URL even if the list lacks it. */
+  setUrls(urls: string[]): void {
+    checkUrls(this.#option, urls);
+    const { url } = this;
+    const next = urls.includes(url) ? [...urls] : [...urls, url];
+    if (`${next}` === `${this.#urls}`) return;
+    // The spare socket may no longer be that of the next URL.
+    this.#stopWaiting();
+    this.#urls = next;
+    this.#index = next.indexOf(url);
   }
 
   start(signal: AbortSignal): void {

@@ -154,6 +154,11 @@ export class Phone extends EventTarget {
     return this.#microphone.choose(deviceId);
   }
 
+  /** Replaces `pops` for later connections. The present one stays. */
+  setPops(pops: string[]): void {
+    this.#connection.setUrls(pops);
+  }
+
   /** Registers at the next POP, unless the phone is in a call. */
   useNextPop(): void {
     if (this.state === "ready" && !this.#liveCall()) this.#connection.moveOn();

@@ -363,3 +363,16 @@ test("bad options and targets are refused by name", async (context) => {
   assert.throws(() => phone.dial("1>\r\nX: y"), { code: "bad_target" });
   assert.throws(() => phone.login.setToken(token("u2")), { code: "token_subject" });
 });
+
+test("a new list of POPs keeps the socket, and applies to the next one", async (context) => {
+  const phone = await start(context);
+  register();
+  const socket = FakeSocket.last;
+  phone.setPops(["wss://b.example", "wss://a.example", "wss://c.example"]);
+  assert.equal(FakeSocket.last, socket);
+  assert.equal(phone.pop, "wss://a.example");
+  assert.throws(() => phone.setPops([]), /"pops" must list/);
+  phone.useNextPop();
+  register();
+  assert.equal(phone.pop, "wss://c.example");
+});

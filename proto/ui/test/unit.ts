@@ -1,3 +1,4 @@
 import "./random";
 import "./fetch.test";
 import "./query.test";
+import "./reconnect.test";

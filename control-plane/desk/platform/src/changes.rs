@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use crate::access::{ACCESS_SIGNAL, Principal};
 use crate::error::invalid;
 use crate::http::{Api, Context, Download, Empty};
+use crate::mesh::hosts::Sockets;
 use crate::roles::Scope;
 use crate::store::{Change, args, new_listener};
 use crate::{Desk, new_id, telemetry};
@@ -28,7 +29,8 @@ const WRITES_PER_SECOND: u32 = 2_000;
 /// Every page may follow the same kind.
 const KINDS_INTERVAL: Duration = Duration::from_secs(1);
 const TOPICS_MAX: usize = 100;
-const KEEP_ALIVE: Duration = Duration::from_secs(15);
+/// Pages reconnect after two missed heartbeats: see proto/ui/reconnect.ts.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// A page then connects again, which checks its session.
 const STREAM_LIFETIME: Duration = Duration::from_secs(300);
 const CHANNEL: &str = "desk_changes";
@@ -113,7 +115,7 @@ fn batch_interval(pages: usize) -> Duration {
         .clamp(BATCH_INTERVAL_MIN, BATCH_INTERVAL_MAX)
 }
 
-/// With either of these, the stream has only `change` events, and begins with those of the last three seconds.
+/// With either of these, the stream has only `change` and `heartbeat` events, and begins with those of the last three seconds.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Topics {
@@ -146,15 +148,26 @@ async fn follow(cx: Context, Topics { ids, kinds }: Topics, _: Empty) -> Result<
         stream::select(of_ids, of_kinds).boxed()
     };
     let end = Instant::now() + STREAM_LIFETIME;
-    let events = stream::unfold(events, move |mut events| async move {
-        let next = tokio::time::timeout(KEEP_ALIVE, events.next()).await;
-        let text = next.map_or_else(|_| Some(":\n\n".to_owned()), Option::flatten)?;
-        (Instant::now() < end).then_some((text, events))
-    });
+    let events = stream::select(heartbeats(cx.desk.clone()).map(Some), events)
+        .take_while(move |text| ready(text.is_some() && Instant::now() < end))
+        .filter_map(ready);
     let events = stream::iter(["retry: 1000\n\n".to_owned()]).chain(events);
     let events = events.take_until(lose_access(&cx));
     let body = Body::from_stream(events.map(Ok::<_, std::convert::Infallible>));
     Ok(Download::new("text/event-stream", body))
+}
+
+fn heartbeats(desk: Arc<Desk>) -> impl Stream<Item = String> {
+    ticks().map(move |()| {
+        let data = serde_json::json!({ "hosts": Sockets::of(&desk).digest });
+        format!("event: heartbeat\ndata: {data}\n\n")
+    })
+}
+
+/// Yields at once, and then whenever a heartbeat is due.
+pub fn ticks() -> impl Stream<Item = ()> {
+    let later = stream::repeat(HEARTBEAT_INTERVAL).then(tokio::time::sleep);
+    stream::iter([()]).chain(later)
 }
 
 /// Completes when the caller's credential no longer allows the stream.

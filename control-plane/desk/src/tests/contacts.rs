@@ -133,8 +133,10 @@ async fn an_undone_merge_restores_both_contacts(site: Site) {
     merge(&home, &work).await.refused(400, "same person");
 
     site.receive(&call(2, OTHER_PHONE, MONDAY, &json!({}))).await;
-    let note = json!({ "text": "About the second call", "call_id": call_id(2) });
-    site.api.send(&format!("POST /v1/contacts/{home}/notes"), note).await.ok();
+    let note = json!({ "text": "About the second call", "call_id": call_id(2), "draft_id": "1" });
+    let add =
+        async || site.api.send(&format!("POST /v1/contacts/{home}/notes"), note.clone()).await.id();
+    assert_eq!(add().await, add().await);
     assert_eq!(site.timeline(&home).await.len(), 3);
     let found = site.hook("/mesh/lookup", &[("From", PHONE)]).await.ok();
     assert_eq!(found["priority_s"], 120);

@@ -140,6 +140,7 @@ impl Stream {
             let line = tokio::time::timeout(Duration::from_secs(30), self.0.next_line()).await;
             match line.expect(&wanted).unwrap().unwrap() {
                 line if line == wanted => return before,
+                line if line.contains("heartbeat") || line.contains(r#"{"hosts":"#) => {}
                 line => before += &line,
             }
         }

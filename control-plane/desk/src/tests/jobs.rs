@@ -163,7 +163,8 @@ async fn a_page_learns_the_kind_and_id_of_each_change(site: Site) {
         let typed = json!({ "kind": kind, "id": id });
         [format!("data: {path}"), "event: change".to_owned(), format!("data: {typed}")]
     };
-    expect(&["retry: 1000".to_owned()]).await;
+    let heartbeat = json!({ "hosts": desk_platform::mesh::hosts::Sockets::of(&site.desk).digest });
+    expect(&["retry: 1000".into(), "event: heartbeat".into(), format!("data: {heartbeat}")]).await;
 
     site.note(&contact, "Prefers mornings").await;
     expect(&events(&contact, "contact", &contact)).await;

@@ -16,6 +16,7 @@ test("a link to the chat page, whose author knows its secret, starts no conversa
     document: { documentElement: {} },
     location: { hash: "#secret=known&language=en", pathname: "/chat/web" },
     URLSearchParams,
+    AbortController,
     addEventListener() {},
     fetch: () => assert.fail("it sent the secret"),
   });

@@ -1,6 +1,7 @@
 // The frame's state, and its requests to desk.
 
 import { fetchWithin } from "ui/fetch";
+import { replaceDeadConnections, Watchdog } from "ui/reconnect";
 import type { Chat, FrameReport, PageReport, PreviewReport } from "../src/platform/widget-messages";
 import { newSecret } from "./dom";
 import { formats } from "./times";
@@ -59,6 +60,9 @@ let typingTimer: ReturnType<typeof setTimeout> | undefined;
 
 const pause = () => new Promise((resolve) => setTimeout(resolve, RETRY_MS * (1 + Math.random())));
 
+const reconnect = () => Promise.all([replaceDeadConnections("omit"), pause()]);
+const watchdog = new Watchdog();
+
 /** Returns a notice if the text has more code points than desk takes. `maxLength` would cut it without one. */
 export function checkLength(text: string, limit: number) {
   const count = [...text.trim()].length;
@@ -95,7 +99,9 @@ function renewSecret() {
 async function ask(path: string, query: Record<string, string>, body?: BodyInit) {
   for (;;) {
     const used = secret;
+    if (!body) watchdog.start();
     const response = await request(path, query, body);
+    if (!body) watchdog.stop();
     const status = response?.status ?? 500;
     if (status === 401) renewSecret();
     if (status === 401 && secret !== used) continue;
@@ -105,7 +111,7 @@ async function ask(path: string, query: Record<string, string>, body?: BodyInit)
       return response;
     }
     if (path !== "visitor") update({ notice: words.offline });
-    await pause();
+    await (response ? pause() : reconnect());
   }
 }
 
@@ -175,6 +181,18 @@ export function listenToPage() {
   });
 }
 
+/** While desk waits for news, it sends spaces as heartbeats. */
+async function readChat(response: Response): Promise<Chat> {
+  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
+  for (let text = ""; ; ) {
+    watchdog.start();
+    const chunk = await reader?.read().finally(() => watchdog.stop());
+    if (!chunk || chunk.done) return JSON.parse(text);
+    text += chunk.value;
+    if (!text.trim()) watchdog.handleHeartbeat();
+  }
+}
+
 export async function follow(wanted: typeof listener) {
   listener = wanted;
   document.addEventListener("visibilitychange", reportChanges);
@@ -182,9 +200,9 @@ export async function follow(wanted: typeof listener) {
   while (!isPreview) {
     const response = await ask("messages", { version: view.chat?.version ?? "" });
     if (!response.ok) return;
-    const chat: Chat | undefined = await response.json().catch(() => undefined);
+    const chat = await readChat(response).catch(() => undefined);
     if (chat) receive(chat);
-    else await pause();
+    else await reconnect();
   }
 }
 

@@ -205,7 +205,8 @@ impl Page {
         while let Some(line) = lines.next_line().await? {
             let Some(data) = line.strip_prefix("data: ") else { continue };
             let change: Value = serde_json::from_str(data)?;
-            match change.get("kind").and_then(Value::as_str).context("no kind")? {
+            // A heartbeat has no kind.
+            match change.get("kind").and_then(Value::as_str).unwrap_or_default() {
                 "conversation" => wanted.transcript.notify_one(),
                 "contact" => wanted.timeline.notify_one(),
                 "views" => wanted.team_views.notify_one(),

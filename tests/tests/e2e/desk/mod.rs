@@ -37,6 +37,7 @@ mod review;
 mod screening;
 mod search;
 mod setup;
+mod silence;
 mod speech;
 mod supervision;
 mod team;

@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use axum::body::Body;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
+use desk_platform::changes::ticks;
 use desk_platform::error::{
     check_line, check_name, check_text, conflict, invalid, not_found, read_email, refusal, refuse,
 };
@@ -24,10 +26,12 @@ use desk_records::conversations::message::{Content, Status};
 use desk_records::conversations::{Conversation, inbound, thread_hash};
 use desk_records::ids::ConversationId;
 use desk_records::inbox::activity::{self, Activity};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use mesh_web::request::{bearer, header, parameter, read_bytes};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
+use tokio::sync::Notify;
 
 use super::state::ChatState;
 use super::uploads::Uploader;
@@ -172,9 +176,36 @@ impl Visitor {
     }
 }
 
-/// Waits while the state has the version that the widget names.
-pub(super) async fn read(desk: &Desk, request: Request) -> Result<Response> {
+/// Sends spaces before the JSON while it waits, by which the widget knows that its server is alive.
+pub(super) async fn read(desk: &Arc<Desk>, request: Request) -> Result<Response> {
     let (head, _) = request.into_parts();
+    let is_waiting = Arc::new(Notify::new());
+    let mut answer = Box::pin(await_change(desk.clone(), head, is_waiting.clone()));
+    // A refusal comes before the wait, and so keeps its status.
+    tokio::select! {
+        answer = &mut answer => return Ok(mesh_host::http::json(&answer?)),
+        () = is_waiting.notified() => {}
+    }
+    let body = stream::unfold(Some((answer, Box::pin(ticks()))), |state| async move {
+        let (mut answer, mut ticks) = state?;
+        tokio::select! {
+            answer = &mut answer => Some((answer.map(|answer| answer.to_string()), None)),
+            _ = ticks.next() => Some((Ok(" ".to_owned()), Some((answer, ticks)))),
+        }
+    });
+    let body = body.inspect_err(|error| tracing::warn!("a chat could not be read: {error:#}"));
+    let headers = [
+        ("content-type", "application/json"),
+        ("cache-control", "no-store"),
+        // nginx would hold the spaces back.
+        ("x-accel-buffering", "no"),
+    ];
+    Ok((headers, Body::from_stream(body)).into_response())
+}
+
+/// Waits while the state has the version that the widget names.
+async fn await_change(desk: Arc<Desk>, head: Parts, is_waiting: Arc<Notify>) -> Result<Value> {
+    let desk = &*desk;
     let visitor = Visitor::identify(desk, &head).await?;
     let Visitor { channel, sender, thread, language, .. } = &visitor;
     let language = language.as_deref();
@@ -196,6 +227,7 @@ pub(super) async fn read(desk: &Desk, request: Request) -> Result<Response> {
             }
             let admission = desk.state::<Admission>();
             let _slot = admission.waiting.take("chat", &visitor.client)?;
+            is_waiting.notify_one();
             let asks_in = state.asks_at.map_or(POLL, |asks_at| asks_at.since(at).min(POLL));
             let end = end.min(tokio::time::Instant::now() + asks_in);
             match tokio::time::timeout_at(end, changes.recv()).await {
@@ -205,16 +237,15 @@ pub(super) async fn read(desk: &Desk, request: Request) -> Result<Response> {
                 Ok(None) | Err(_) => {}
             }
         }
-        let answer = json!({
+        return Ok(json!({
             "version": version, "title": chat.title.get(language), "style": chat.style(), "logo": chat.logo,
             "welcome": chat.welcome.as_ref().map(|text| text.get(language)), "is_typing": is_typing, "state": state,
             "file_types": chat.file_types(), "help_centre": chat.help_centre == Some(true),
-        });
-        return Ok(mesh_host::http::json(&answer));
+        }));
     }
 }
 
-async fn read_json<T: serde::de::DeserializeOwned>(body: axum::body::Body) -> Result<T> {
+async fn read_json<T: serde::de::DeserializeOwned>(body: Body) -> Result<T> {
     let body = read_bytes(body, BODY_BYTES_MAX).await.map_err(refusal)?;
     serde_json::from_slice(&body).map_err(|error| invalid("", error))
 }

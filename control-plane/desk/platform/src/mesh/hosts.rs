@@ -6,17 +6,21 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context as _, Result};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use proto::control::pops_client::PopsClient;
 use proto::control::{ListPopsRequest, ListPopsResponse, ReadConsistency};
+use sha2::{Digest as _, Sha256};
 use url::{Host, Url};
 
 use super::control::Client;
 use super::pops::Pops;
 use crate::Desk;
-use crate::config::Mesh;
+use crate::config::Config;
 
 /// Each appears in the content security policy, and proxies limit the size of headers.
 const ORIGINS_MAX: usize = 64;
+const DIGEST_CHARS: usize = 11;
 
 pub struct Sockets {
     pub pops: Vec<String>,
@@ -25,6 +29,8 @@ pub struct Sockets {
     pub own_centre: Vec<String>,
     /// What `connect-src` must allow.
     pub policy_sources: String,
+    /// Changes with `pops` and `centre`, so that open pages know when to read them again.
+    pub digest: String,
     learned: Vec<String>,
 }
 
@@ -34,14 +40,15 @@ impl Sockets {
     pub fn of(desk: &Desk) -> Arc<Self> {
         let load = || {
             let read = |file| serde_json::from_slice(&std::fs::read(file).ok()?).ok();
-            Arc::new(Self::new(&desk.config.mesh, file(desk).and_then(read).unwrap_or_default()))
+            Arc::new(Self::new(&desk.config, file(desk).and_then(read).unwrap_or_default()))
         };
         let current = desk.state::<Current>();
         current.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(load).clone()
     }
 
     /// `learned` has origins like `wss://us.example.com`.
-    fn new(mesh: &Mesh, learned: Vec<String>) -> Self {
+    fn new(config: &Config, learned: Vec<String>) -> Self {
+        let mesh = &config.mesh;
         let extend = |given: &[String], path: &str| {
             let more = learned.iter().map(|origin| format!("{origin}{path}"));
             without_repeats(given.iter().cloned().chain(more))
@@ -56,8 +63,11 @@ impl Sockets {
             }
         };
         let sources = pops.iter().chain(&centre).filter_map(|url| policy_source(url));
-        let policy_sources = without_repeats(sources).join(" ");
-        Self { pops, centre, own_centre, policy_sources, learned }
+        let future_hosts = config.control.as_ref().and_then(|_| domain_source(&config.url));
+        let policy_sources = without_repeats(sources.chain(future_hosts)).join(" ");
+        let hash = Sha256::digest([pops.join(" "), centre.join(" ")].join("\n"));
+        let digest = URL_SAFE_NO_PAD.encode(hash).chars().take(DIGEST_CHARS).collect();
+        Self { pops, centre, own_centre, policy_sources, digest, learned }
     }
 }
 
@@ -73,6 +83,15 @@ fn policy_source(url: &str) -> Option<String> {
         Host::Ipv6(_) => format!("{}:", url.scheme()),
         _ => url.origin().ascii_serialization(),
     })
+}
+
+/// Allows the hosts in the workspace's domain, because the policy of an open page cannot change when one is added.
+fn domain_source(workspace: &str) -> Option<String> {
+    let url = Url::parse(&socket_origin(workspace)?).ok().filter(|url| url.scheme() == "wss")?;
+    let name = url.domain()?.trim_end_matches('.');
+    let parent = name.split_once('.').map(|(_, rest)| rest).filter(|rest| rest.contains('.'));
+    let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
+    Some(format!("wss://*.{}{port}", parent.unwrap_or(name)))
 }
 
 /// Returns `None` for anything that could add to the meaning of a policy, such as `*` or `;`.
@@ -95,13 +114,13 @@ pub(super) async fn list(client: &Client<'_>) -> Result<ListPopsResponse> {
     client.ask(list).await
 }
 
-/// Returns the origins of the POPs' sockets, also of those that are down: an open page cannot add one later.
+/// Returns the origins of the POPs' sockets, also of those that are down: the policy of an open page cannot change.
 pub(super) fn origins(list: &ListPopsResponse) -> Vec<String> {
     let origins = list.pops.iter().filter_map(|entry| socket_origin(&entry.pop.as_ref()?.web_url));
     without_repeats(origins.take(ORIGINS_MAX))
 }
 
-pub(super) async fn refresh(desk: &Desk) -> Result<()> {
+pub(crate) async fn refresh(desk: &Desk) -> Result<()> {
     let Some((client, file)) = Client::of(desk).zip(file(desk)) else { return Ok(()) };
     let pops = list(&client).await?;
     Pops::update(desk, &pops);
@@ -111,7 +130,7 @@ pub(super) async fn refresh(desk: &Desk) -> Result<()> {
     }
     tracing::info!(hosts = learned.join(" "), "the hosts of the mesh have changed");
     let text = serde_json::to_vec(&learned)?;
-    let sockets = Arc::new(Sockets::new(&desk.config.mesh, learned));
+    let sockets = Arc::new(Sockets::new(&desk.config, learned));
     *desk.state::<Current>().lock().unwrap_or_else(PoisonError::into_inner) = Some(sockets);
     let write = move || {
         let written = mesh_host::files::write(&file, &text, 0o640);
@@ -123,6 +142,22 @@ pub(super) async fn refresh(desk: &Desk) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_policy_allows_future_hosts_in_the_domain_of_an_https_workspace() {
+        for (workspace, source) in [
+            ("https://desk.example.com", Some("wss://*.example.com")),
+            ("https://desk.eu.example.com:8443", Some("wss://*.eu.example.com:8443")),
+            ("https://example.com:443", Some("wss://*.example.com")),
+            ("https://example.com.", Some("wss://*.example.com")),
+            ("http://desk.example.com", None),
+            ("https://192.0.2.1", None),
+            ("https://[::1]", None),
+            ("https://a;script-src", None),
+        ] {
+            assert_eq!(domain_source(workspace).as_deref(), source, "{workspace}");
+        }
+    }
 
     #[test]
     fn a_pop_can_add_only_its_own_origin_to_the_policy() {

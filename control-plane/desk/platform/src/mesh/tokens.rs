@@ -32,6 +32,8 @@ pub struct MeshLogin {
     token: String,
     pops: Vec<String>,
     centre: Vec<String>,
+    /// A digest of `pops` and `centre`. Each heartbeat of `GET /v1/changes` has the current one.
+    hosts: String,
     ice_servers: Vec<IceServer>,
 }
 
@@ -83,6 +85,7 @@ pub fn login(desk: &Desk, subject: &str, claims: Value) -> Result<MeshLogin> {
         token: sign(desk, subject, claims)?,
         pops: sockets.pops.clone(),
         centre: sockets.centre.clone(),
+        hosts: sockets.digest.clone(),
         ice_servers,
     })
 }

@@ -304,6 +304,8 @@ struct NewNote {
     text: String,
     /// The call that it is about.
     call_id: Option<CallId>,
+    /// Any text that the client has chosen. For a day, a note with the same one is not added again.
+    draft_id: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -408,7 +410,19 @@ async fn add_note(cx: Context, Id { id }: Id<ContactId>, note: NewNote) -> Resul
     let owner = of_call.flatten().unwrap_or(id);
     ensure!(person.member(&owner).is_some(), invalid("call_id", "is the call of another contact"));
     let contact = Contact::lock(&mut db, &owner).await?.ok_or_else(|| not_found("contact"))?;
+    // Unlike an Idempotency-Key, it commits with the note, so the outcome of a repetition is never unknown.
+    let draft =
+        note.draft_id.map(|draft| cx.keys.hash("note", &format!("{} {draft}", cx.principal.id)));
+    if let Some(draft) = &draft
+        && let Some(id) =
+            db.one("SELECT request FROM idempotency WHERE id = $1", args![draft]).await?
+    {
+        return Ok(Done { id });
+    }
     let id = new_id();
+    if let Some(draft) = draft {
+        db.insert("idempotency (id, request, created_at)", vec![args![draft, &id, now()]]).await?;
+    }
     let row = args![
         &id,
         &owner,

@@ -68,7 +68,9 @@ async function send(method: string, path: string, body?: unknown, abort?: AbortS
 staggerPolls();
 export const { request, useQuery, useLatestQuery } = createClient<Operations>(async (...args) => {
   noteRequest();
-  return (await send(...args)).json();
+  return (await send(...args)).json().catch(() => {
+    throw outage(0);
+  });
 }, SLOW);
 
 export const fetchBlob = async (path: string) => (await send("GET", path)).blob();

@@ -1,6 +1,8 @@
 // The stream of changes. It names what this page shows, and is opened anew when the page shows more.
 import { useLayoutEffect, useRef } from "preact/hooks";
-import { refreshWhere, SLOW, type Source } from "ui/query";
+import { Store } from "ui";
+import { isOutage, refreshWhere, SLOW, type Source, sleep } from "ui/query";
+import { replaceDeadConnections, Watchdog } from "ui/reconnect";
 import { can, me, refreshRecord, request } from "./api";
 import {
   type Change,
@@ -16,6 +18,10 @@ import { Pacer } from "./pacer";
 const IDS_MAX = 100;
 /** The queries of a new page begin one after another. desk repeats the changes of the last seconds. */
 const SETTLE_MS = 100;
+const RETRY_MS = 1000;
+
+/** The digest of the mesh's sockets. Its listeners run at every heartbeat. */
+export const hostsDigest = new Store("");
 
 /** Calls `handle` whenever one of the records changes, and for each change of the kinds. */
 export function useChanges(ids: string[], handle: (change: Change) => void, kinds: string[] = []) {
@@ -58,7 +64,7 @@ function handleChange(change: Change) {
 }
 
 function catchUp() {
-  refreshWhere(showsRecords);
+  refreshWhere((source, error) => showsRecords(source) || isOutage(error));
   refreshUser();
 }
 
@@ -87,23 +93,62 @@ export function followChanges() {
   let hasLock = false;
   let lock: AbortController | undefined;
   let timer: ReturnType<typeof setTimeout> | undefined;
+  let isReconnecting = false;
+  /** Streams that have ended since the last heartbeat. */
+  let failures = 0;
+  /** The user's attempt to leave the page since the last heartbeat. */
+  let unload: Event | undefined;
+  let mustReload = false;
 
+  const reconnect = async (mustProbe: boolean) => {
+    stream?.source.close();
+    watchdog.stop();
+    hasMissed = isReconnecting = true;
+    await (mustProbe
+      ? replaceDeadConnections("same-origin")
+      : sleep(RETRY_MS * (1 + Math.random())));
+    isReconnecting = false;
+    update();
+  };
+  const watchdog = new Watchdog(() => {
+    // A reload waits on a dead connection, which no script can abort.
+    mustReload ||= unload?.defaultPrevented === false;
+    reconnect(true);
+  });
+  const handleHeartbeat = ({ data }: MessageEvent) => {
+    if (mustReload) location.reload();
+    mustReload = false;
+    unload = undefined;
+    failures = 0;
+    watchdog.handleHeartbeat();
+    hostsDigest.set(JSON.parse(data).hosts);
+  };
+  const handleError = () => {
+    // desk ends every stream after some minutes, so only the second failure means an outage.
+    reconnect(++failures === 2);
+    // A stream does not say whether the session has ended.
+    if (failures > 1) refreshUser();
+  };
   const wantedTopics = () => {
     const user = me.value?.user?.id;
-    if (!can("contacts")) return undefined;
+    if (!can("contacts") || me.value?.needs_totp) return undefined;
     if (!document.hidden) return shownTopics();
     return hasLock && user ? { ids: [user], kinds: [] } : undefined;
   };
   const update = () => {
     timer = undefined;
+    if (isReconnecting) return;
     const topics = wantedTopics();
+    if (topics) watchdog.start();
+    else watchdog.stop();
     const has = (key: keyof Topics) =>
       topics?.[key].every((it) => stream?.topics[key].includes(it));
     const isOpen = stream && stream.source.readyState !== EventSource.CLOSED;
     if (isOpen && has("ids") && has("kinds")) return;
     stream?.source.close();
     stream = topics && { source: open(topics), topics };
-    stream?.source.addEventListener("error", () => (hasMissed = true));
+    stream?.source.addEventListener("error", handleError);
+    stream?.source.addEventListener("heartbeat", handleHeartbeat);
     stream?.source.addEventListener("open", () => {
       if (hasMissed) catchUp();
       hasMissed = document.hidden;
@@ -130,6 +175,7 @@ export function followChanges() {
   requestListeners.add(() => (timer ??= setTimeout(update, SETTLE_MS)));
   me.listeners.add(noteRequest);
   document.addEventListener("visibilitychange", handleVisibility);
+  addEventListener("beforeunload", (event) => (unload = event));
   setInterval(update, SLOW);
   handleVisibility();
 }

@@ -1,6 +1,6 @@
 // Notes that are not saved yet. They outlast a change of page and a reload, but not their tab.
 import { useStore } from "ui";
-import { Problem } from "ui/query";
+import { isOutage } from "ui/query";
 import type { Item } from "voxmesh";
 import { me, refreshRecord, request } from "../../platform/api";
 import { t } from "../../platform/language";
@@ -26,6 +26,8 @@ type Draft = Subject & {
   editedAt?: number;
   /** The agent has asked to save it, and desk has not answered. */
   isOverdue?: boolean;
+  /** The last request that got no answer, and that desk may have carried out. */
+  attempt?: { id: string; text: string };
 };
 
 /** By call, or else by contact. */
@@ -40,19 +42,18 @@ export const useDraft = (subject: Subject) => useStore(drafts)[keyOf(subject)];
 
 export function editDraft(subject: Subject, text: string) {
   const author = me.value?.user?.id;
+  const key = keyOf(subject);
+  const attempt = drafts.value[key]?.attempt;
   setEntry(
     drafts,
-    keyOf(subject),
-    text ? { ...subject, author, text, editedAt: Date.now() } : undefined,
+    key,
+    text ? { ...subject, author, text, attempt, editedAt: Date.now() } : undefined,
   );
 }
 
 export function appendToDraft(subject: Subject, text: string) {
   editDraft(subject, [drafts.value[keyOf(subject)]?.text, text].filter(Boolean).join("\n"));
 }
-
-const isOutage = (error: unknown) =>
-  error instanceof Problem && (error.status === 0 || error.status >= 500);
 
 async function findContact({ contactId, callId = "" }: Subject): Promise<string> {
   const unknown = (error: unknown) => (isOutage(error) ? Promise.reject(error) : undefined);
@@ -68,14 +69,24 @@ async function send(key: string): Promise<void> {
   if (!draft) return;
   const { callId } = draft;
   if (!draft.text.trim()) return setEntry(drafts, key);
-  // A draft is also saved when nobody looks at it, so a long one becomes several notes.
-  const text = [...draft.text].slice(0, TEXT_CHARS_MAX).join("");
+  // What was added after an attempt becomes a further note, so that no part is saved twice.
+  const attempt =
+    draft.attempt && draft.text.startsWith(draft.attempt.text)
+      ? draft.attempt
+      : // A draft is also saved when nobody looks at it, so a long one becomes several notes.
+        {
+          id: crypto.getRandomValues(new BigUint64Array(2)).join(),
+          text: [...draft.text].slice(0, TEXT_CHARS_MAX).join(""),
+        };
+  setEntry(drafts, key, { ...draft, attempt });
+  const { text } = attempt;
   const id = await findContact(draft);
-  await request("POST /v1/contacts/{id}/notes", { id }, { text, call_id: callId || undefined });
+  const body = { text, call_id: callId || undefined, draft_id: attempt.id };
+  await request("POST /v1/contacts/{id}/notes", { id }, body);
   const latest = drafts.value[key];
   if (latest?.text.startsWith(text)) {
     const added = latest.text.slice(text.length).trimStart();
-    setEntry(drafts, key, added ? { ...latest, text: added } : undefined);
+    setEntry(drafts, key, added ? { ...latest, text: added, attempt: undefined } : undefined);
   }
   refreshRecord({ kind: callId ? "call" : "contact", id: key });
   if (text !== draft.text && latest?.text.startsWith(text)) await send(key);

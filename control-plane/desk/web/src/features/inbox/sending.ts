@@ -1,26 +1,25 @@
 // Sends a draft, and uploads its files.
 import { type Body, request, type Schemas } from "../../platform/api";
 import { language, t } from "../../platform/language";
-import { draftOf, editDraft, sendDraft } from "../../records/conversations/drafts";
+import { setEntry } from "../../platform/saved";
+import { attempts, draftOf, editDraft, sendDraft } from "../../records/conversations/drafts";
 import { isExchanged } from "../../records/conversations/log";
 import { findMentions } from "../../records/conversations/mentions";
 
 const FILE_BYTES_MAX = 25 << 20;
-
-/** By conversation: the last request that got no answer, and that desk may have carried out. */
-const attempts = new Map<string, { json: string; id: string }>();
 
 type Content = Body<"POST /v1/conversations/{id}/messages">;
 
 /** An unchanged text has the same id at every attempt, so it is never sent twice. */
 async function post(id: string, content: Content, conditions: Content = {}) {
   const json = JSON.stringify(content);
-  const earlier = attempts.get(id);
+  const key = `${id} ${content.is_note ? "note" : "reply"}`;
+  const earlier = attempts.value[key];
   const attempt = earlier?.json === json ? earlier : { json, id: crypto.randomUUID() };
-  attempts.set(id, attempt);
+  setEntry(attempts, key, attempt);
   const body = { ...content, ...conditions, draft_id: attempt.id };
   await request("POST /v1/conversations/{id}/messages", { id }, body);
-  attempts.delete(id);
+  setEntry(attempts, key);
 }
 
 export function sendNote(id: string, colleagues: Schemas["Colleague"][]) {

@@ -2,7 +2,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { LIVE } from "ui/query";
 import { Agent, type Message, type QueueStatus, type WaitingTicket } from "voxmesh";
-import { request } from "../../platform/api";
+import { requestLogin, sockets, updateSockets } from "../../records/tickets/hosts";
 
 const RETRY_MS = 3000;
 
@@ -17,8 +17,8 @@ export interface Centre {
 }
 
 async function watch(centre: Centre, changed: () => void): Promise<Agent> {
-  const { token, centre: nodes } = await request("GET /v1/me/supervision", {});
-  const renewToken = async () => (await request("GET /v1/me/supervision", {})).token;
+  const { token, centre: nodes } = await requestLogin("supervision");
+  const renewToken = async () => (await requestLogin("supervision")).token;
   const socket = new Agent({ token, renewToken, nodes });
   let isWatching = false;
   socket.addEventListener("change", () => {
@@ -63,6 +63,11 @@ export function useCentre(queue: string): Centre {
     );
     return () => void connecting.then((socket) => socket.close(), String);
   }, [attempt]);
+  useEffect(() => {
+    const update = () => updateSockets(centre.socket);
+    sockets.listeners.add(update);
+    return () => void sockets.listeners.delete(update);
+  }, []);
   const isConnected = centre.socket?.isConnected;
   useEffect(() => {
     if (!isConnected) return;

@@ -1,7 +1,7 @@
 // A user's unsent reply and note. desk stores them, and the tab keeps what desk does not have yet.
 import { useLayoutEffect } from "preact/hooks";
 import { Store, useStore } from "ui";
-import { asProblem, type Problem } from "ui/query";
+import { asProblem, isOutage, type Problem } from "ui/query";
 import { me, onUserChange, request, type Schemas } from "../../platform/api";
 import { SavedStore, setEntry } from "../../platform/saved";
 
@@ -31,6 +31,13 @@ const edits = new SavedStore<Record<string, { author?: string; change: Partial<D
 const failures = new Store<Record<string, Problem>>({});
 const timers = new Map<string, ReturnType<typeof setTimeout>>();
 const queues = new Map<string, Promise<void>>();
+
+/** By conversation and half: the last request that got no answer, and that desk may have carried out. */
+export const attempts = new SavedStore<Record<string, { json: string; id: string }>>(
+  sessionStorage,
+  "attempts",
+  {},
+);
 
 export const draftOf = (id: string): Draft => ({
   ...EMPTY,
@@ -79,7 +86,7 @@ async function save(id: string) {
     // The conversation was erased.
     if (error.status === 404) return setEntry(edits, id);
     setEntry(failures, id, error);
-    if (error.status === 0 || error.status >= 500) saveLater(id, RETRY_MS);
+    if (isOutage(error)) saveLater(id, RETRY_MS);
   }
 }
 
@@ -94,6 +101,9 @@ function saveLater(id: string, delayMs: number) {
 export const saveReplyDrafts = () => Promise.all(Object.keys(edits.value).map(save));
 
 export function editDraft(id: string, change: Partial<Draft>) {
+  // A text that is written anew is a new message, even if it equals the last one.
+  for (const half of ["reply", "note"] as const)
+    if (change[half] && !draftOf(id)[half]) setEntry(attempts, `${id} ${half}`);
   const author = me.value?.user?.id;
   setEntry(edits, id, { author, change: { ...edits.value[id]?.change, ...change } });
   saveLater(id, SAVE_DELAY_MS);
@@ -133,7 +143,10 @@ export function useHasDraft(id: string): boolean | undefined {
   return draft && Boolean(draft.reply.trim() || draft.note.trim());
 }
 
-onUserChange(() => stored.set({}));
+onUserChange(() => {
+  stored.set({});
+  attempts.set({});
+});
 me.listeners.add(() => {
   const user = me.value?.user?.id;
   for (const [id, { author }] of user ? Object.entries(edits.value) : [])

@@ -2,11 +2,12 @@
 import { Store, useStore } from "ui";
 import { sleep } from "ui/query";
 import { Agent, type CallControls, type Item, type Message, Phone } from "voxmesh";
-import { can, me, onUserChange, request, type Schemas } from "../../platform/api";
+import { can, me, onUserChange, request } from "../../platform/api";
 import { chosenDevices, listDevices, ring, ringBack, speaker } from "./audio";
 import { followAvailability } from "./availability";
 import { describeEmergencyFailure, isEmergency } from "./emergency";
 import { failureOfDirectCall, failureOfItems } from "./failures";
+import { requestLogin, sockets, updateSockets } from "./hosts";
 import { isCall, isOffer } from "./items";
 import { describeError, describeFailure } from "./names";
 import { notifyOfOffers } from "./notifications";
@@ -114,13 +115,10 @@ function reportDirectCalls(own: Agent) {
 /** An agent who only writes needs no microphone. */
 export const takesCalls = () => can("phone") && me.value?.user?.rights.capacity.voice !== 0;
 
-const renewToken = async () => (await request("GET /v1/me/phone", {})).token;
-
-/** Kept, so that a phone can be added while desk is down. */
-let sockets: Pick<Schemas["MeshLogin"], "pops" | "ice_servers"> = { pops: [], ice_servers: [] };
+const renewToken = async () => (await requestLogin("phone")).token;
 
 function createPhone(token: string) {
-  const { pops, ice_servers: iceServers } = sockets;
+  const { pops, ice_servers: iceServers } = sockets.value;
   const microphoneId = chosenDevices.value.microphone.id;
   return new Phone({ token, renewToken, pops, iceServers, speaker, microphoneId });
 }
@@ -134,8 +132,7 @@ export function phoneOf(own: Agent): Phone {
 }
 
 async function connect(): Promise<Agent> {
-  const { token, pops, centre, ice_servers } = await request("GET /v1/me/phone", {});
-  sockets = { pops, ice_servers };
+  const { token, centre } = await requestLogin("phone");
   const phone = takesCalls() ? createPhone(token) : undefined;
   const created = new Agent(
     phone ? { phone, nodes: centre } : { token, renewToken, nodes: centre },
@@ -186,14 +183,15 @@ export async function runPhone() {
     const own = agent.value;
     if (!own || me.value?.user?.id !== own.login.claims.sub) return;
     if (takesCalls()) phoneOf(own);
-    request("GET /v1/me/phone", {})
-      .then(({ token }) => own.login.setToken(token))
+    renewToken()
+      .then((token) => own.login.setToken(token))
       .catch(() => {});
   });
   // A failure shows as the phone's error.
   chosenDevices.listeners.add(() =>
     agent.value?.phone?.setMicrophone(chosenDevices.value.microphone.id).catch(() => {}),
   );
+  sockets.listeners.add(() => updateSockets(agent.value));
   let wake = () => {};
   me.listeners.add(() => wake());
   for (;;) {

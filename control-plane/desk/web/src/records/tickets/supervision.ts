@@ -4,10 +4,11 @@ import { Store, useStore } from "ui";
 import { sleep } from "ui/query";
 import { navigate } from "ui/router";
 import { Agent, type Item, type Message, type MonitorMode, Phone } from "voxmesh";
-import { can, me, request, userOf } from "../../platform/api";
+import { can, me, userOf } from "../../platform/api";
 import { t } from "../../platform/language";
 import { waitUntil } from "../../platform/wait";
 import { chosenDevices, createOutput, listDevices } from "./audio";
+import { requestLogin, sockets, updateSockets } from "./hosts";
 import { command, currentAgent, liveCallOf, onAgentChange, useAgent } from "./phone";
 
 const CONNECT_TIMEOUT_MS = 10_000;
@@ -129,13 +130,11 @@ function followItem(socket: Agent, message: Message) {
   monitoring.set({ ...old, item, mode: isMode && !isOpening ? mode : old.mode });
 }
 
-const requestLogin = () => request("GET /v1/me/supervision", {});
-
 async function connect(): Promise<Agent> {
-  const { token, pops, centre, ice_servers } = await requestLogin();
+  const { token, pops, centre, ice_servers } = await requestLogin("supervision");
   const phone = new Phone({
     token,
-    renewToken: async () => (await requestLogin()).token,
+    renewToken: async () => (await requestLogin("supervision")).token,
     pops,
     iceServers: ice_servers,
     speaker,
@@ -234,6 +233,7 @@ export function runSupervision() {
   chosenDevices.listeners.add(() =>
     supervisor.value?.phone?.setMicrophone(chosenDevices.value.microphone.id).catch(() => {}),
   );
+  sockets.listeners.add(() => updateSockets(supervisor.value));
   onAgentChange(yieldToOwnCall);
   onAgentChange(resumeAgent);
   me.listeners.add(() => {
