@@ -36,7 +36,7 @@ const NUMBER: &str = "+493023125000";
 const PASSWORD: &str = "correct horse battery";
 
 /// `interrupt PLACES COMMAND…` kills the command at each line of progress that is new, until it has printed the
-/// one that `$LAST` matches. It then fails if a key that it saw on the way has changed.
+/// one that `$LAST` matches. It then fails if a key that it saw after the line `$ISSUED` has changed.
 const INTERRUPT: &str = r#"interrupt() {
   places=$1; shift
   : > seen; : > keys
@@ -52,7 +52,7 @@ const INTERRUPT: &str = r#"interrupt() {
     done < progress
     kill -9 $! || :; wait $! || :
     test "$is_new" || { cat seen; return 1; }
-    ! grep -q issued seen || grep -rls 'PRIVATE KEY' $places | grep -v '\.new$' | xargs sha256sum >> keys
+    ! grep -q "${ISSUED:-issued}" seen || grep -rls 'PRIVATE KEY' $places | grep -v '\.new$' | xargs sha256sum >> keys
   done
   cat seen
   sha256sum --quiet --check keys

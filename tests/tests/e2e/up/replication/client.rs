@@ -95,7 +95,8 @@ impl Client {
         loop {
             items.append(page[key].as_array_mut().context("no list")?);
             let Some(cursor) = page["next"].as_str() else { return Ok(items) };
-            page = self.get(&format!("{path}?cursor={cursor}"))?;
+            let separator = if path.contains('?') { '&' } else { '?' };
+            page = self.get(&format!("{path}{separator}cursor={cursor}"))?;
         }
     }
 

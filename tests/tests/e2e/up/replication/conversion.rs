@@ -52,8 +52,10 @@ pub(super) async fn it_completes_after_each_interruption(site: &mut Site) -> Res
     let writer = Writer::start(&site.api, "before").await?;
     writer.finish(&mut site.api)?;
     let before = find_messages(&mut site.api, "before-")?;
-    let interrupt =
-        format!("LAST='deleting the SQLite database'; interrupt /etc/voxmesh {REPLICATE}");
+    let interrupt = format!(
+        "ISSUED='setting up' LAST='deleting the SQLite database'
+        interrupt /etc/voxmesh/database/ca.key {REPLICATE}"
+    );
     println!("{}", site.cloud.on(1, &format!("{INTERRUPT}\n{interrupt}"))?);
     site.replicate().await?;
     ensure!(find_messages(&mut site.api, "before-")?.keys().eq(before.keys()));

@@ -18,7 +18,7 @@ pub(super) fn a_standby_answers_quickly(site: &mut Site) -> Result<()> {
     let mut agent = site.log_in()?.at(&standby);
     let mut chat = customer(&site.api, "latency").at(&standby);
     chat.post(MESSAGES, &message("latency"))?;
-    let path = find_conversations(&mut agent, "latency")?.pop().context("no conversation")?;
+    let path = find_conversations(&mut site.api, "latency")?.pop().context("no conversation")?;
     let conversation = agent.get(&path)?["conversation"].take();
     let contact = format!("/v1/contacts/{}", text_of(&conversation, "contact_id"));
     let mut times = BTreeMap::<_, Vec<Duration>>::new();

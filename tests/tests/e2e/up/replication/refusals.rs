@@ -34,8 +34,8 @@ const FAULTS: [(u8, &str, &str, &str); 8] = [
     ),
     (
         3,
-        "echo +10 > /etc/faketimerc; cp libfaketime.so.1 /usr/lib; echo /usr/lib/libfaketime.so.1 > /etc/ld.so.preload",
-        "rm /etc/ld.so.preload",
+        "printf 'FAKETIME=+60\\nLD_PRELOAD=/srv/libfaketime.so.1\\n' > /etc/environment",
+        ": > /etc/environment",
         "clock",
     ),
     (

@@ -2,7 +2,7 @@
 //!
 //! Each request is repeated with the same id until it is acknowledged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -64,9 +64,12 @@ pub(super) fn message(text: &str) -> Value {
 
 /// Returns the paths of the conversations whose last message begins so.
 pub(super) fn find_conversations(api: &mut Client, prefix: &str) -> Result<Vec<String>> {
-    let all = api.list("/v1/conversations", "items")?;
+    // A chat whose visitor has left can be closed at any moment.
+    let mut all = api.list("/v1/conversations", "items")?;
+    all.extend(api.list("/v1/conversations?state=closed", "items")?);
     let found = all.iter().filter(|it| text_of(it, "preview").starts_with(prefix));
-    Ok(found.map(|it| format!("/v1/conversations/{}", text_of(it, "id"))).collect())
+    let paths = found.map(|it| format!("/v1/conversations/{}", text_of(it, "id")));
+    Ok(Vec::from_iter(BTreeSet::from_iter(paths)))
 }
 
 /// Returns the messages and notes whose text begins so, by their text.
