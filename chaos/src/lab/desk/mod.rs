@@ -197,12 +197,22 @@ impl Desk {
 
     /// Starts the server, and waits until it answers.
     pub async fn serve(&mut self) -> Result<()> {
+        self.start()?;
+        self.await_serving().await
+    }
+
+    pub fn start(&mut self) -> Result<()> {
         self.process = None;
         let mut arguments = self.environment.clone();
         arguments.extend(
             [&self.program.to_string_lossy(), "--config", "desk.toml", "serve"].map(Into::into),
         );
-        let process = self.process.insert(start_in(&self.dir, "desk", "env", arguments)?);
+        self.process = Some(start_in(&self.dir, "desk", "env", arguments)?);
+        Ok(())
+    }
+
+    pub async fn await_serving(&mut self) -> Result<()> {
+        let process = self.process.as_mut().context("desk was not started")?;
         eventually("desk answers", START_TIMEOUT, async || {
             process.check()?;
             Ok(admin::get(self.address, "/healthz").await.ok().map(drop))

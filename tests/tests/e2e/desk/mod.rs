@@ -32,6 +32,7 @@ pub(crate) mod page;
 mod parties;
 mod phone;
 mod reconnect;
+mod replication;
 mod reports;
 mod review;
 mod screening;

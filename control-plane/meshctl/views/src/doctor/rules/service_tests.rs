@@ -119,6 +119,23 @@ fn a_database_a_secret_a_channel_and_one_of_two_instances_are_named() {
 }
 
 #[test]
+fn a_replicated_database_names_the_host_that_could_not_take_over() {
+    let judge = |standbys: &[(&str, bool)], found: Value| {
+        let standbys = standbys.iter().map(|(host, is)| json!({ "host": host, "is_synchronous": is }));
+        let standbys = Vec::from_iter(standbys);
+        let status = json!({ "active": "fra1", "standbys": standbys, "problems": found });
+        let host = json!({ "proxy": proxy(60, None), "status": { "replication": status } });
+        problems([host.clone(), host])
+    };
+    let both = [("iad1", true), ("sin1", false)];
+    assert_eq!(judge(&both, json!({})), "");
+    assert_eq!(judge(&both, json!({ "iad1": "its etcd is down" })), "desk_replication/iad1");
+    assert_eq!(judge(&[("sin1", true)], json!({})), "desk_replication/iad1");
+    assert_eq!(judge(&[("iad1", true)], json!({})), "desk_replication");
+    assert_eq!(judge(&[("iad1", false), ("sin1", false)], json!({})), "desk_no_standby");
+}
+
+#[test]
 fn a_proxy_or_its_certificate_is_named_instead_of_the_desk_behind_it() {
     let with = |mut proxy: Value, seconds: u64| {
         proxy["names"] = json!([NAME]);
