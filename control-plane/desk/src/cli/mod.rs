@@ -157,6 +157,12 @@ enum Replication {
     Begin,
     /// Delete the SQLite database and the files that were copied
     DeleteOriginals,
+    /// Wait until this host's instance runs and could serve
+    Wait {
+        /// Wait for those of all hosts
+        #[arg(long)]
+        all: bool,
+    },
 }
 
 #[derive(Subcommand)]
@@ -314,6 +320,9 @@ async fn run_on(desk: &Desk, path: &Path, command: Command) -> Result<bool> {
         Command::Copy(options) => copy::run(desk, path, options).await?,
         Command::Replication(Replication::Begin) => {
             replication::settings::store_first(desk).await?
+        }
+        Command::Replication(Replication::Wait { all }) => {
+            replication::status::await_reports(desk, all).await?;
         }
         Command::Replication(Replication::DeleteOriginals) => copy::delete_originals(desk)?,
         Command::Audit(command) => run_audit(desk, command).await?,

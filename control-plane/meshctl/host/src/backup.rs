@@ -92,6 +92,15 @@ fn back_up(host: &Host, args: &Backup, given: Option<Url>, printer: &Printer) ->
          `meshctl up --backup-to`",
     )?;
     let daily = daily.filter(|_| usual.as_ref() == Some(&url));
+    let is_first = daily.is_some_and(|it| Status::load(&host.layout, &it.to).taken_at.is_none());
+    // The database of a host that has just joined is still being copied.
+    if args.if_due
+        && is_first
+        && let Err(error) = crate::replication::await_desk(host)
+    {
+        note(&format!("the first backup is tried again in a minute: {error:#}"));
+        return Ok(ExitCode::from(EXIT_RETRY));
+    }
     let lock = lock(&host.layout, !args.if_due, printer)?;
     let mut status = daily.map(|daily| Status::load(&host.layout, &daily.to)).unwrap_or_default();
     let now = ZonedDateTime::now();

@@ -82,6 +82,7 @@ fn files_settings_and_erasures_outlast_the_host_of_the_primary() {
         use_server(&first, "fra1", &primary)?;
         first.run("replication begin").await?;
         first.serve().await?;
+        second.run("replication wait").await?;
         first.run("replication delete-originals").await?;
         files.push((attach(&api, &large("new")).await?, large("new")));
         check_files(&api, &files).await?;

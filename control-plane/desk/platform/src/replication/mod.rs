@@ -50,7 +50,10 @@ async fn run(desk: &Arc<Desk>, duties: impl Iterator<Item = Duty>) {
 }
 
 /// A restored database must not count as the replicated one before it has been switched to.
-async fn forget(_: &Desk, db: &mut Db, _: &BackupRestored) -> Result<()> {
+async fn forget(desk: &Desk, db: &mut Db, _: &BackupRestored) -> Result<()> {
+    if desk.config.replication.is_some() {
+        return Ok(());
+    }
     db.run("DELETE FROM meta WHERE id LIKE 'replication/%'", args![]).await.map(drop)
 }
 

@@ -48,6 +48,8 @@ struct Shared {
     config: String,
     /// In hex, by name.
     files: BTreeMap<String, String>,
+    /// The files in other directories that it names, which each host must have.
+    required: Vec<PathBuf>,
 }
 
 fn locate<'a>(
@@ -105,15 +107,18 @@ impl Shared {
         let dir = &desk.config.dir;
         let config = mesh_host::text::read(desk.config.path()?)?;
         let mut files = BTreeMap::new();
+        let mut required = Vec::new();
         for text in list_strings(&shared_keys(&config)?).into_iter().chain([SHARED_ENVIRONMENT]) {
             let path = dir.join(text);
             let name = path.file_name().and_then(|name| name.to_str());
             if let Some(name) = name.filter(|_| path.parent() == Some(dir) && path.is_file()) {
                 let bytes = FILE.read(&path).with_context(|| format!("{name} cannot be shared"))?;
                 files.insert(name.to_owned(), hex::encode(bytes));
+            } else if Path::new(text).is_absolute() && path.is_file() {
+                required.push(path);
             }
         }
-        Ok(Self { config, files })
+        Ok(Self { config, files, required })
     }
 
     fn digest(&self, desk: &Desk) -> Result<String> {
@@ -148,6 +153,9 @@ impl Shared {
         let path = desk.config.path()?;
         let config = with_own_keys(&self.config, &mesh_host::text::read(path)?)?;
         Config::parse(&config, dir).context("this version of desk refuses the shared settings")?;
+        for file in &self.required {
+            ensure!(file.exists(), "the shared settings name {}: copy it here", file.display());
+        }
         let mut contents = Vec::new();
         for (name, content) in &self.files {
             ensure!(Path::new(name).file_name() == Some(name.as_ref()), "{name} is no file's name");

@@ -94,7 +94,8 @@ impl DeskFiles {
         let table = toml::Value::Table(table);
         let variables = layout.environment(Role::Desk)?;
         let values = strings(&table).into_iter().chain(variables.iter().map(|(_, it)| it.as_str()));
-        let own = strings(&table).into_iter().map(|value| home.join(value));
+        let own = strings(&table).into_iter().chain([crate::replication::SHARED_ENVIRONMENT]);
+        let own = own.map(|value| home.join(value));
         for path in BTreeSet::from_iter(own.chain(values.flat_map(named_paths))) {
             let name = path.strip_prefix(&home).ok().and_then(Path::to_str);
             match name.filter(|name| is_plain(name)) {

@@ -72,8 +72,8 @@ pub(super) async fn run(id: &str, mesh: &Mesh, printer: &Printer) -> Result<()> 
         };
     }
     if had_database {
-        text += "\ndesk's database lacks a host too, and `hosts add` gives it to the next. If a stranger may have the \
-            disk, close the other hosts' firewalls to its address.";
+        text += "\ndesk's database lacks a host too, and `hosts add` gives it to the next. Close the other hosts' \
+            firewalls to the removed one.";
     }
     printer.done(&json!({ "removed": id }), &text)
 }

@@ -1,7 +1,7 @@
 //! The cluster's own CA. The mesh's CA also signs POPs, and Patroni accepts every certificate of the CA that it trusts.
 //!
 //! The hosts with the mesh's CA key have this one's too. Certificates last as long as their CA, because none of the
-//! three programs checks revocations: a removed host is refused by its address instead.
+//! three programs checks revocations: PostgreSQL refuses a removed host by its address instead.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -18,6 +18,8 @@ use super::{CONFIG_DIR, USER, config_file};
 use crate::config::{Host, Layout, Role};
 
 pub(super) const CA: &str = "ca.pem";
+/// The issuers that PostgreSQL trusts. Only it knows desk's, so that desk cannot administer Patroni or etcd.
+pub(super) const CLIENT_CAS: &str = "client-cas.pem";
 const CA_KEY: &str = "ca.key";
 /// The key and certificate of this host's PostgreSQL, Patroni and etcd.
 pub(super) const HOST: &str = "host.pem";
@@ -34,6 +36,7 @@ const BACKDATE: Duration = Duration::from_hours(1);
 pub(crate) struct Keys {
     ca: String,
     ca_key: Option<String>,
+    desk_issuer: String,
     host: String,
     desk: String,
 }
@@ -48,6 +51,13 @@ fn params(name: &str) -> CertificateParams {
     params
 }
 
+fn ca_params(name: &str) -> CertificateParams {
+    let mut params = params(name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    params
+}
+
 fn write(layout: &Layout, name: &str, text: &str, mode: u32) -> Result<()> {
     mesh_host::durable::create_dir(CONFIG_DIR.as_ref(), 0o755)?;
     layout.write(None, &config_file(name), text, mode)
@@ -59,9 +69,7 @@ pub(super) fn create_ca(layout: &Layout) -> Result<()> {
         return Ok(());
     }
     let key = KeyPair::generate()?;
-    let mut params = params("Voxmesh database authority");
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    let params = ca_params("Voxmesh database authority");
     let _missing = std::fs::remove_file(config_file(CA));
     write(layout, CA_KEY, &key.serialize_pem(), 0o600)?;
     write(layout, CA, &params.self_signed(&key)?.pem(), 0o644)
@@ -73,8 +81,11 @@ impl Keys {
         let ca_key = Layout::read_owned(&config_file(CA_KEY)).context(
             "this host cannot admit another to the database: use the first or second host",
         )?;
-        let issuer = Issuer::from_ca_cert_pem(&ca, KeyPair::from_pem(&ca_key)?)?;
-        let sign = |name: &str, addresses: &[IpAddr]| -> Result<String> {
+        let signing_key = KeyPair::from_pem(&ca_key)?;
+        // An issuer is matched by its name, so the two can have one key.
+        let desk_issuer = ca_params("Voxmesh database clients").self_signed(&signing_key)?.pem();
+        let sign = |issuer: &str, name: &str, addresses: &[IpAddr]| -> Result<String> {
+            let issuer = Issuer::from_ca_cert_pem(issuer, &signing_key)?;
             let key = KeyPair::generate()?;
             let mut params = params(name);
             params.subject_alt_names = addresses.iter().copied().map(SanType::IpAddress).collect();
@@ -86,14 +97,15 @@ impl Keys {
             Ok(params.signed_by(&key, &issuer)?.pem() + &key.serialize_pem())
         };
         let addresses = [address, Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
-        let host = sign(HOST_NAME, &addresses)?;
-        let desk = sign("desk", &[])?;
-        Ok(Self { ca, ca_key: with_ca_key.then_some(ca_key), host, desk })
+        let host = sign(&ca, HOST_NAME, &addresses)?;
+        let desk = sign(&desk_issuer, "desk", &[])?;
+        Ok(Self { ca, ca_key: with_ca_key.then_some(ca_key), desk_issuer, host, desk })
     }
 
     /// The programs need no restart for new certificates.
     pub(crate) fn install(&self, Host { layout, .. }: &Host) -> Result<()> {
         write(layout, CA, &self.ca, 0o644)?;
+        write(layout, CLIENT_CAS, &format!("{}{}", self.ca, self.desk_issuer), 0o644)?;
         self.ca_key.iter().try_for_each(|key| write(layout, CA_KEY, key, 0o600))?;
         let account = Account::find(USER);
         let account = account

@@ -21,7 +21,7 @@ use crate::up::Run;
 
 const INSTALL: &str = "run `apt-get install postgresql patroni etcd-server python3-etcd` there";
 /// The log that PostgreSQL keeps, and etcd's files.
-const RESERVE_BYTES: u64 = 2 << 30;
+const RESERVE_BYTES: u64 = 3 << 30;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// What `replicate` asks another host to check.

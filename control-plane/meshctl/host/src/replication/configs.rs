@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde_json::{Value, json};
 
-use super::certificates::{CA, HOST, HOST_NAME};
+use super::certificates::{CA, CLIENT_CAS, HOST, HOST_NAME};
 use super::{HOME, SOCKET_DIR, USER, config_file};
 use crate::config::{Host, Port, Replication, Role};
 
@@ -86,7 +86,7 @@ fn bootstrap(replication: &Replication) -> Value {
                     "wal_receiver_timeout": "15s",
                     "wal_retrieve_retry_interval": "1s",
                     "wal_keep_size": "1GB",
-                    "max_slot_wal_keep_size": "4GB",
+                    "max_slot_wal_keep_size": "1GB",
                     // Backups read from standbys.
                     "hot_standby_feedback": "on",
                     // A lost host's transactions must release their locks.
@@ -135,7 +135,7 @@ pub(super) fn patroni(host: &Host, replication: &Replication) -> String {
             "basebackup": [{ "checkpoint": "fast" }],
             "parameters": {
                 "unix_socket_directories": SOCKET_DIR,
-                "ssl": "on", "ssl_ca_file": ca, "ssl_cert_file": pem, "ssl_key_file": pem,
+                "ssl": "on", "ssl_ca_file": config_file(CLIENT_CAS), "ssl_cert_file": pem, "ssl_key_file": pem,
             },
             "authentication": {
                 "superuser": { "username": "postgres" },

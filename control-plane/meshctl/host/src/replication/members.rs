@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::PORTS;
 use super::cluster::{Cluster, EtcdMember};
 use super::configs::{client_rules, peer_url};
+use super::status::{self, Status};
 use crate::config::{Host, Layout, Replication, Role, Settings};
 use crate::hosts::inventory::Inventory;
 use crate::up::storage::DeskConfig;
@@ -64,8 +65,9 @@ async fn add(
     let mut members = BTreeMap::new();
     let mut gone = Vec::new();
     for member in cluster.etcd_members().await? {
-        // A new host may have the address of a removed one.
-        let found = member.address().and_then(|ip| Some((name(ip)?, ip)));
+        // A new host may have the address of a removed one, and even its id.
+        let is_current = |(id, _): &(String, _)| inventory.find(id).is_some() || !member.has_started();
+        let found = member.address().and_then(|ip| Some((name(ip)?, ip))).filter(is_current);
         match found.filter(|(id, _)| member.name.is_empty() || member.name == *id) {
             Some((id, ip)) => drop(members.insert(id, ip)),
             None => gone.push(member),
@@ -118,6 +120,12 @@ async fn store_client_rules(cluster: &Cluster<'_>) -> Result<()> {
 pub(crate) async fn remove(own: Option<Host>, id: &str, address: Option<&str>) -> Result<bool> {
     let Some(own) = own.filter(|own| own.settings.replication.is_some()) else { return Ok(false) };
     let cluster = Cluster::new(&own)?;
+    // Its connections would outlast the change of the rules.
+    let role = Status::fetch(&cluster).await?.role_of(id);
+    ensure!(
+        role.is_none_or(|role| role == status::Role::Down),
+        "{id} still runs desk's database: run `meshctl down` there, and try again in a minute"
+    );
     let members = cluster.etcd_members().await?;
     let is_gone = |it: &&EtcdMember| {
         it.name == id || it.address().map(|ip| ip.to_string()).as_deref() == address

@@ -20,10 +20,13 @@ use clap::Subcommand;
 use meshctl_client::table::Printer;
 
 pub use self::status::find_active;
-use crate::config::{Host, Layout, Port, Settings};
+use crate::config::{Host, Layout, Port, Role, Settings};
+use crate::up::running;
 
 pub(crate) const PORTS: [Port; 5] =
     [Port::Postgres, Port::Etcd, Port::Patroni, Port::EtcdClient, Port::EtcdAdmin];
+/// The file beside desk.toml with a bucket's variables, which desk shares.
+pub(crate) const SHARED_ENVIRONMENT: &str = "shared.env";
 /// The user of both units, and their `StateDirectory=` and `RuntimeDirectory=`.
 const USER: &str = "voxmesh-database";
 pub(crate) const HOME: &str = "/var/lib/voxmesh-database";
@@ -37,6 +40,18 @@ fn config_file(name: &str) -> PathBuf {
 
 pub(crate) fn desk_url(host: &Host) -> String {
     format!("postgres://desk@localhost:{}/desk?host={SOCKET_DIR}", host.port(Port::Postgres))
+}
+
+/// Runs `desk replication` with these words.
+fn run_desk(host: &Host, words: &[&str]) -> Result<()> {
+    let mut command = running::command(&host.layout, Role::Desk, &Layout::program(Role::Desk)?)?;
+    command.arg("--config").arg(host.layout.config(Role::Desk));
+    crate::up::output(command.arg("replication").args(words)).map(drop)
+}
+
+/// Waits until a replicated host's desk could serve. Its port is open long before that.
+pub(crate) fn await_desk(host: &Host) -> Result<()> {
+    if host.is_replicated() { run_desk(host, &["wait"]) } else { Ok(()) }
 }
 
 #[derive(Subcommand)]

@@ -41,10 +41,11 @@ async fn find_stall(cluster: &Cluster<'_>) -> Option<Option<u64>> {
         .find(|it| it.name == *id && it.role == "replica" && it.state != "creating replica")?;
     let primary = members.iter().find(|it| it.role == "leader" && it.state == "running")?;
     let streams = cluster.streams(primary).await.ok()?;
-    let is_following =
-        streams.iter().any(|it| it.application_name == *id && it.state == "streaming");
+    let following = Vec::from_iter(streams.iter().filter(|it| it.state == "streaming"));
+    // If the other standby cannot follow either, the fault is the primary's, and both copies must stay.
+    let is_alone = !following.is_empty() && following.iter().all(|it| it.application_name != *id);
     let server = SocketAddr::new(primary.host?, cluster.host.port(Port::Postgres));
-    if is_following || !crate::probe::accepts(&server.to_string()).await {
+    if !is_alone || !crate::probe::accepts(&server.to_string()).await {
         return None;
     }
     // A server that is not consistent yet has no position.

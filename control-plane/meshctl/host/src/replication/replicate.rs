@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
@@ -19,7 +19,7 @@ use super::certificates::{self, Keys};
 use super::checks::{self, Inspection, Plan};
 use super::cluster::Cluster;
 use super::status::{self, Status};
-use super::{PORTS, members, services};
+use super::{PORTS, SHARED_ENVIRONMENT, members, run_desk, services};
 use crate::config::{Config, Host, Layout, Port, Replication, Role};
 use crate::hosts::add::{self, Add};
 use crate::hosts::inventory::{Entry, Inventory};
@@ -29,9 +29,6 @@ use crate::up::{self, Run};
 const CLOCK_TOLERANCE_MS: i64 = 2_000;
 /// Each standby copies the whole database.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(180);
-const DESK_TIMEOUT: Duration = Duration::from_secs(120);
-/// desk reads its variables for a bucket from this file too, and shares it.
-const SHARED_ENVIRONMENT: &str = "shared.env";
 
 #[derive(Args)]
 #[command(after_help = "Example, on the first of three hosts:
@@ -61,14 +58,18 @@ pub(super) async fn run(args: &Replicate, printer: &Printer) -> Result<()> {
     let is_switched =
         Config::read(&run.host.layout, Role::Desk)?.text("replication.host").is_some();
     let planned = args.check(&run.host, &hosts, printer).await.context("nothing was changed")?;
-    let is_new = run.host.settings.replication.is_none();
-    if is_new {
+    if run.host.settings.replication.is_none() {
         args.confirm(&hosts)?;
-        take_backup(&run.host, printer)?;
-        certificates::create_ca(&run.host.layout)?;
     }
     if !is_switched {
+        take_backup(&run.host, printer)?;
+        certificates::create_ca(&run.host.layout)?;
         share_variables(&run.host)?;
+    }
+    // Another host's copy is outdated until the first host has switched to it.
+    let is_first = !run.host.is_replicated();
+    if !is_first {
+        super::await_desk(&run.host).context("nothing was changed")?;
     }
     Keys::issue(planned.settings.addresses().advertised(), false)?.install(&planned)?;
     add::create_forwarding_key(&planned)?;
@@ -80,7 +81,13 @@ pub(super) async fn run(args: &Replicate, printer: &Printer) -> Result<()> {
     if !is_switched {
         copy(&mut run, printer).await?;
     }
-    switch(&mut run, printer).await?;
+    if is_first {
+        switch(&mut run, printer).await?;
+    }
+    printer.hint("waiting for desk on each host");
+    run_desk(&run.host, &["wait", "--all"]).context("correct this, then run the command again")?;
+    printer.hint("deleting the SQLite database");
+    run_desk(&run.host, &["delete-originals"])?;
     report(&run.host, &hosts, printer).await
 }
 
@@ -307,7 +314,12 @@ fn share_variables(Host { layout, .. }: &Host) -> Result<()> {
         return Ok(());
     }
     let file = layout.home(Role::Desk).join(SHARED_ENVIRONMENT);
-    layout.write(Some(Role::Desk), &file, &shared.concat(), 0o600)?;
+    let earlier = if file.exists() { Layout::read_owned(&file)? } else { String::new() };
+    let name = |line: &str| line.split('=').next().map(|name| name.trim().to_owned());
+    let kept = earlier.lines().filter(|old| shared.iter().all(|new| name(new) != name(old)));
+    let lines = kept.chain(shared.iter().map(|line| line.trim_end()));
+    let text = String::from_iter(lines.map(|line| format!("{line}\n")));
+    layout.write(Some(Role::Desk), &file, &text, 0o600)?;
     layout.write(None, &path, &own.concat(), 0o600)
 }
 
@@ -324,33 +336,14 @@ async fn copy(run: &mut Run<'_>, printer: &Printer) -> Result<()> {
 }
 
 async fn switch(run: &mut Run<'_>, printer: &Printer) -> Result<()> {
-    let desk = |run: &Run<'_>, step: &str| {
-        let mut command = run.command(Role::Desk)?;
-        command.arg("--config").arg(run.host.layout.config(Role::Desk));
-        up::output(command.args(["replication", step]))
-    };
     if let Some(replication) = &mut run.host.settings.replication {
         replication.is_preparing = false;
     }
     // It precedes host.toml, or a later `up` would switch to a copy that is outdated by then.
     run.update_config(Role::Desk)?;
-    desk(run, "begin").context("the workspace is down until you run the command again")?;
+    run_desk(&run.host, &["begin"]).context("the workspace is down until you run the command again")?;
     printer.hint("switched desk to the replicated database");
-    run.converge().await?;
-    let active = status::find_active(&run.host).await;
-    let origin = format!("http://{}", run.host.listen(Port::Desk));
-    let began = Instant::now();
-    while active.as_ref() == Some(&run.host.settings.id)
-        && crate::probe::has_desk(&origin).await.is_err()
-    {
-        ensure!(
-            began.elapsed() < DESK_TIMEOUT,
-            "desk does not serve: see `journalctl -u voxmesh-desk`"
-        );
-        tokio::time::sleep(Duration::from_millis(250)).await;
-    }
-    printer.hint("deleting the SQLite database");
-    desk(run, "delete-originals").map(drop)
+    run.converge().await
 }
 
 async fn report(own: &Host, hosts: &[&Entry], printer: &Printer) -> Result<()> {
