@@ -94,7 +94,7 @@ async fn check_firewalls(host: &Host, replication: &Replication) -> Result<()> {
     let others = replication.members.iter().filter(|(id, _)| **id != host.settings.id);
     let ports = [Port::Postgres, Port::Etcd, Port::Patroni].map(|port| host.port(port));
     let probes = others.flat_map(|(id, ip)| {
-        ports.map(async |port| {
+        ports.map(move |port| async move {
             let connect = TcpStream::connect(SocketAddr::new(*ip, port));
             let is_open = match tokio::time::timeout(PROBE_TIMEOUT, connect).await {
                 Ok(Err(error)) => error.kind() == ErrorKind::ConnectionRefused,
