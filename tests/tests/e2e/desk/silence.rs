@@ -175,8 +175,11 @@ fn the_workspace_recovers_from_silence_and_a_reply_without_a_response_is_sent_on
         shows(&page, "Desk does not respond").await?;
         shows(&page, "It ships today.*Thank you").await?;
         await_draft(&page, "It ships today").await?;
-        forwarder.await_heartbeat().await?;
 
+        // desk has cleared its copy of the draft, and the page stores it again only if it was unsaved.
+        let body = json!({ "reply": "It ships today", "attachments": [], "note": "", "note_attachments": [] });
+        let put = json!({ "method": "PUT", "headers": { "content-type": "application/json" }, "body": body.to_string() });
+        page.wait_for(&format!("(await fetch('{path}/draft', {put})).ok")).await?;
         page.reload().await?;
         await_draft(&page, "It ships today").await?;
         click(&page, "Send").await?;
@@ -237,7 +240,7 @@ fn the_widget_recovers_from_silence_and_keeps_its_draft() {
 }
 
 #[test]
-fn a_reload_completes_despite_silence_and_a_missing_file() {
+fn a_second_reload_completes_despite_silence_and_a_missing_file() {
     run(async {
         let setup = Setup::start().await?;
         let forwarder = &setup.forwarder;
@@ -247,6 +250,9 @@ fn a_reload_completes_despite_silence_and_a_missing_file() {
         page.run("globalThis.isOld = true").await?;
 
         forwarder.faults().generation += 1;
+        // It waits on a dead connection, and Chromium lets no script replace a user's navigation.
+        page.command("Page.reload", json!({})).await?;
+        forwarder.await_heartbeat().await?;
         forwarder.faults().refusals.push("GET /chunk.js");
         page.command("Page.reload", json!({})).await?;
         let is_refused = async || Ok(forwarder.faults().refusals.is_empty().then_some(()));

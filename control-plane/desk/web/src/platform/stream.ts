@@ -96,9 +96,6 @@ export function followChanges() {
   let isReconnecting = false;
   /** Streams that have ended since the last heartbeat. */
   let failures = 0;
-  /** The user's attempt to leave the page since the last heartbeat. */
-  let unload: Event | undefined;
-  let mustReload = false;
 
   const reconnect = async (mustProbe: boolean) => {
     stream?.source.close();
@@ -110,15 +107,8 @@ export function followChanges() {
     isReconnecting = false;
     update();
   };
-  const watchdog = new Watchdog(() => {
-    // A reload waits on a dead connection, which no script can abort.
-    mustReload ||= unload?.defaultPrevented === false;
-    reconnect(true);
-  });
+  const watchdog = new Watchdog(() => reconnect(true));
   const handleHeartbeat = ({ data }: MessageEvent) => {
-    if (mustReload) location.reload();
-    mustReload = false;
-    unload = undefined;
     failures = 0;
     watchdog.handleHeartbeat();
     hostsDigest.set(JSON.parse(data).hosts);
@@ -175,7 +165,6 @@ export function followChanges() {
   requestListeners.add(() => (timer ??= setTimeout(update, SETTLE_MS)));
   me.listeners.add(noteRequest);
   document.addEventListener("visibilitychange", handleVisibility);
-  addEventListener("beforeunload", (event) => (unload = event));
   setInterval(update, SLOW);
   handleVisibility();
 }
