@@ -9,7 +9,9 @@ use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 const BUCKETS: [f64; 9] = [0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.3, 1.0, 5.0];
 
 pub fn start_log() {
-    let filter = mesh_host::log::filter("RUST_LOG").unwrap_or_else(|| "info,sqlx=warn".into());
+    // A command that root has started may not read root's .pgpass, which sqlx would report for each connection.
+    let default = "info,sqlx=warn,sqlx_postgres::options::pgpass=error";
+    let filter = mesh_host::log::filter("RUST_LOG").unwrap_or_else(|| default.into());
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     log.with_ansi(mesh_host::log::has_colours()).init();
 }

@@ -102,7 +102,7 @@ async fn a_repeated_copy_repairs_files_and_spares_those_in_use() {
     moved.contact(json!({})).await;
     audit::chain(&moved.desk).await.unwrap();
     for (from, part) in [(&site, "is in use"), (&Site::start(false).await, "of another desk")] {
-        let refusal = copy::open_files(&from.desk, &place).await.unwrap_err();
+        let refusal = copy::open_files(&from.desk, &place).await.err().unwrap();
         assert!(refusal.to_string().contains(part), "{refusal}");
     }
 }

@@ -52,7 +52,8 @@ fn use_server(desk: &Desk, host: &str, server: &Postgres) -> Result<()> {
 
 async fn await_log(desk: &Desk, text: &str) -> Result<()> {
     let process = desk.process.as_ref().context("desk was not started")?;
-    eventually(text, TIMEOUT, async || Ok(process.log_tail(3).contains(text).then_some(()))).await
+    let has_logged = async || Ok(process.log_tail(10).contains(text).then_some(()));
+    eventually(text, TIMEOUT, has_logged).await.with_context(|| process.log_tail(10))
 }
 
 async fn add_host(first: &Desk, dir: &Path, server: &Postgres) -> Result<Desk> {

@@ -186,6 +186,20 @@ pub struct Replication {
     pub etcd: Option<SocketAddr>,
 }
 
+impl Replication {
+    fn check(&self) -> Result<()> {
+        ensure!(
+            crate::store::is_postgres(&self.server),
+            "replication.server must be like postgres://USER@HOST/DATABASE"
+        );
+        ensure!(
+            self.ca.is_some() == self.cert.is_some(),
+            "replication.ca and replication.cert need each other"
+        );
+        Ok(())
+    }
+}
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Recordings {
@@ -332,17 +346,7 @@ impl Config {
             is_file || servers == self.database.len(),
             "database must be one file, or URLs like postgres://USER@HOST/DATABASE"
         );
-        if let Some(Replication { server, ca, cert, .. }) = &self.replication {
-            ensure!(
-                crate::store::is_postgres(server),
-                "replication.server must be like postgres://USER@HOST/DATABASE"
-            );
-            ensure!(
-                ca.is_some() == cert.is_some(),
-                "replication.ca and replication.cert need each other"
-            );
-        }
-        Ok(())
+        self.replication.iter().try_for_each(Replication::check)
     }
 
     fn resolve_paths(&mut self, dir: &Path) {

@@ -190,7 +190,7 @@ impl Shared {
 }
 
 fn read_synced(desk: &Desk) -> Option<String> {
-    mesh_host::text::read(&desk.config.dir.join(SYNCED)).ok()
+    Some(mesh_host::text::read(&desk.config.dir.join(SYNCED)).ok()?.trim().to_owned())
 }
 
 /// Makes this host's settings those of all hosts, unless the database has some. The standbys then begin to use it.

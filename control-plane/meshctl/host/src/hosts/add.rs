@@ -126,20 +126,15 @@ pub(crate) async fn prepare(args: &Add, run: &mut Run<'_>, printer: &Printer) ->
     }
     new.hook_url.clone_from(&run.host.settings.hook_url);
 
-    let mut nodes = BTreeSet::new();
-    nodes.extend(inventory.find(&new.id).is_none().then_some(Role::Pop));
-    let has_joined = |id| inventory.find(&new.id).is_some_and(|host| host.members.contains(&id));
-    nodes.extend(new.further_members().filter(|role| !has_joined(new.pop_id(*role))));
+    let mut nodes = missing_pops(&new, &inventory);
     nodes.extend((new.roles.contains(&Role::Control) && node.is_none()).then_some(Role::Control));
     new.node_id = match node {
         Some(node) => node.node_id,
         None => free_node_id(&inventory, &mesh).await?,
     };
     let tokens = create_tokens(&new, &nodes, &mesh).await?;
-    let mut carriers = Vec::new();
-    if has_centre {
-        carriers = objects::extend_trunks(&new, &mesh, printer).await?;
-    }
+    let carriers =
+        if has_centre { objects::extend_trunks(&new, &mesh, printer).await? } else { Vec::new() };
     objects::extend_to_members(&new, &mesh, printer).await?;
     if has_centre && !args.keep_regions {
         objects::extend_regions(&new, &mesh, printer).await?;
@@ -147,14 +142,20 @@ pub(crate) async fn prepare(args: &Add, run: &mut Run<'_>, printer: &Printer) ->
     let mut file = pack(&run.host, new, public)?;
     file.advice = advise(&file, &inventory, &carriers);
     let has_lost_voter = inventory.lost_voters().any(|lost| lost.id != file.settings.id);
-    if run.host.is_replicated() && file.database.is_none() && has_lost_voter {
-        file.advice
-            .push("After that, repeat both commands, so that it also gets desk's database.".into());
-    }
+    let is_waiting = run.host.is_replicated() && file.database.is_none() && has_lost_voter;
+    let repeat = "After that, repeat both commands, so that it also gets desk's database.";
+    file.advice.extend(is_waiting.then(|| repeat.into()));
     file.targets = targets(&run.host, &inventory, public);
     file.tokens = tokens;
     file.reach = objects::menu_reach(&file.settings, &mesh).await;
     Ok(file)
+}
+
+fn missing_pops(new: &Settings, inventory: &Inventory) -> BTreeSet<Role> {
+    let known = inventory.find(&new.id);
+    let has_joined = |id| known.is_some_and(|host| host.members.contains(&id));
+    let further = new.further_members().filter(|role| !has_joined(new.pop_id(*role)));
+    further.chain(known.is_none().then_some(Role::Pop)).collect()
 }
 
 pub(crate) fn create_forwarding_key(own: &Host) -> Result<()> {

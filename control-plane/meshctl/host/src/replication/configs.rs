@@ -120,8 +120,9 @@ pub(super) fn patroni(host: &Host, replication: &Replication) -> String {
             "allowlist_include_members": true,
         },
         "ctl": { "cacert": ca, "certfile": pem, "keyfile": pem },
+        // With `use_proxies`, Patroni would keep the API version that a new etcd reports before its first election.
         "etcd3": {
-            "hosts": [host.listen(Port::EtcdClient)], "use_proxies": true,
+            "hosts": [host.listen(Port::EtcdClient)],
             "protocol": "https", "cacert": ca, "cert": pem, "key": pem,
         },
         "postgresql": {

@@ -66,7 +66,8 @@ async fn add(
     let mut gone = Vec::new();
     for member in cluster.etcd_members().await? {
         // A new host may have the address of a removed one, and even its id.
-        let is_current = |(id, _): &(String, _)| inventory.find(id).is_some() || !member.has_started();
+        let is_current =
+            |(id, _): &(String, _)| inventory.find(id).is_some() || !member.has_started();
         let found = member.address().and_then(|ip| Some((name(ip)?, ip))).filter(is_current);
         match found.filter(|(id, _)| member.name.is_empty() || member.name == *id) {
             Some((id, ip)) => drop(members.insert(id, ip)),
@@ -104,7 +105,9 @@ async fn change(cluster: &Cluster<'_>, verb: &str, body: Value) -> Result<()> {
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
             outcome => {
-                return outcome.map(drop).context("the database needs its other two hosts for this");
+                return outcome
+                    .map(drop)
+                    .context("the database needs its other two hosts for this");
             }
         }
     }

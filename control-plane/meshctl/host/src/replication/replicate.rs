@@ -341,7 +341,8 @@ async fn switch(run: &mut Run<'_>, printer: &Printer) -> Result<()> {
     }
     // It precedes host.toml, or a later `up` would switch to a copy that is outdated by then.
     run.update_config(Role::Desk)?;
-    run_desk(&run.host, &["begin"]).context("the workspace is down until you run the command again")?;
+    run_desk(&run.host, &["begin"])
+        .context("the workspace is down until you run the command again")?;
     printer.hint("switched desk to the replicated database");
     run.converge().await
 }

@@ -35,7 +35,7 @@ impl HostList {
     }
 
     pub(super) fn load(&self) -> Vec<Arc<Link>> {
-        self.replace(&std::fs::read_to_string(self.data_dir.join("hosts")).unwrap_or_default())
+        self.replace(&mesh_host::text::read(&self.data_dir.join("hosts")).unwrap_or_default())
     }
 
     /// Stores the list, and returns the hosts that are new.

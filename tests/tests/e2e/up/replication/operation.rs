@@ -20,7 +20,7 @@ pub(super) fn commands_work_on_each_host(site: &Site) -> Result<()> {
     for server in site.cloud.servers() {
         let script = format!(
             "meshctl desk status; desk link you@example.com; desk token host{server} --scopes contacts
-             desk put channel web chat.toml --secret-file chat.secret; meshctl backup"
+             desk put channel web chat.toml --secret-file chat.secret; meshctl backup --to more"
         );
         expect(&site.cloud.on(server, &script)?, &["synchronous", "#login=", "MiB, sealed"])?;
     }
@@ -55,7 +55,7 @@ pub(super) async fn health_reports_a_missing_standby(site: &Site) -> Result<()> 
     until(|| site.cloud.on(active, "meshctl health | grep desk_replication")).await?;
     site.cloud.on(standby, "systemctl start voxmesh-database")?;
     site.check_no_promotion(&status).await?;
-    until(|| site.cloud.on(active, "meshctl health")).await.map(drop)
+    until(|| site.cloud.refused(active, "meshctl health | grep desk_")).await.map(drop)
 }
 
 pub(super) async fn a_standby_that_is_far_behind_is_copied_anew(site: &mut Site) -> Result<()> {

@@ -16,8 +16,8 @@ const FAULTS: [(u8, &str, &str, &str); 8] = [
     (3, "mv /usr/bin/patroni /root", "mv /root/patroni /usr/bin", "apt-get install"),
     (
         2,
-        "systemd-run --unit other --socket-property ListenStream=7003 true",
-        "systemctl stop other.socket",
+        "systemd-run --unit other --socket-property ListenStream=7003 sleep infinity",
+        "systemctl stop other.socket other.service",
         "is in use",
     ),
     (

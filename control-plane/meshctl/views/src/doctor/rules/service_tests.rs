@@ -121,7 +121,8 @@ fn a_database_a_secret_a_channel_and_one_of_two_instances_are_named() {
 #[test]
 fn a_replicated_database_names_the_host_that_could_not_take_over() {
     let judge = |standbys: &[(&str, bool)], found: Value| {
-        let standbys = standbys.iter().map(|(host, is)| json!({ "host": host, "is_synchronous": is }));
+        let standbys =
+            standbys.iter().map(|(host, is)| json!({ "host": host, "is_synchronous": is }));
         let standbys = Vec::from_iter(standbys);
         let status = json!({ "active": "fra1", "standbys": standbys, "problems": found });
         let host = json!({ "proxy": proxy(60, None), "status": { "replication": status } });
