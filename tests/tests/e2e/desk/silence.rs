@@ -253,7 +253,7 @@ fn a_second_reload_completes_despite_silence_and_a_missing_file() {
         // It waits on a dead connection, and Chromium lets no script replace a user's navigation.
         page.command("Page.reload", json!({})).await?;
         forwarder.await_heartbeat().await?;
-        forwarder.faults().refusals.push("GET /chunk.js");
+        forwarder.faults().refusals.push("GET /desk.js");
         page.command("Page.reload", json!({})).await?;
         let is_refused = async || Ok(forwarder.faults().refusals.is_empty().then_some(()));
         eventually("the page is loaded again", TIMEOUT, is_refused).await?;
