@@ -22,7 +22,8 @@ mkdir $groups
   exec systemd-nspawn --quiet --boot --directory=root --machine=host$$ --bind="$2":/srv \
     --private-network --register=no --keep-unit --link-journal=no --console=pipe
 ) </dev/null &
-trap 'pkill -KILL -P $! || :; wait; umount root; find $groups -depth -type d -delete' EXIT
+# Closing sockets keep the network namespace alive, which would answer for its address after the next boot.
+trap 'ip link del to$$ || :; pkill -KILL -P $! || :; wait; umount root; find $groups -depth -type d -delete' EXIT
 until first=$(pgrep -x -P $! systemd) && nsenter -m -t $first test -S /run/systemd/private; do kill -0 $!; sleep 0.1; done
 ip link add to$$ type veth peer name eth0 netns $first
 ip link set to$$ master lan up

@@ -81,8 +81,15 @@ fn files_settings_and_erasures_outlast_the_host_of_the_primary() {
         first.run(&format!("copy --to {} --with-files", primary.url)).await?;
         let mut second = add_host(&first, dir.path(), &standby).await?;
         use_server(&first, "fra1", &primary)?;
+        // desk reports those of the test's own variables that it does not share.
+        let variables = std::env::vars().filter(|(name, _)| name.starts_with("AWS_"));
+        let variables = String::from_iter(variables.map(|(name, it)| format!("{name}={it}\n")));
+        std::fs::write(first.dir.join("shared.env"), variables + "AWS_SHARED=yes\n")?;
         first.run("replication begin").await?;
         first.serve().await?;
+        await_log(&second, "another host has changed the settings").await?;
+        assert!(std::fs::read_to_string(second.dir.join("shared.env"))?.contains("AWS_SHARED"));
+        second.start()?;
         second.run("replication wait").await?;
         first.run("replication delete-originals").await?;
         files.push((attach(&api, &large("new")).await?, large("new")));
@@ -122,6 +129,6 @@ fn files_settings_and_erasures_outlast_the_host_of_the_primary() {
         std::fs::remove_file(restored.dir.join("desk.sqlite"))?;
         restored.run("restore ../desk.backup").await?;
         restored.serve().await?;
-        check_files(&Api::new(&restored).await?, &files[..2]).await
+        check_files(&Api { address: restored.address, ..api }, &files[..2]).await
     });
 }

@@ -48,6 +48,8 @@ const INTERRUPT: &str = r#"interrupt() {
     is_new=
     while read -r line; do
       case $line in meshctl:*) ;; *) continue;; esac
+      # Times and counts differ in each run.
+      line=$(printf %s "$line" | tr -d 0-9)
       grep -qxF -- "$line" seen || { echo "$line" >> seen; is_new=yes; break; }
     done < progress
     kill -9 $! || :; wait $! || :

@@ -32,6 +32,17 @@ pub(super) async fn replace_a_host_and_lose_another(site: &mut Site) -> Result<(
     lose(site, status.server("active")?).await
 }
 
+/// Follows the manual, with two of three hosts off.
+pub(super) async fn the_last_host_serves_alone(site: &mut Site) -> Result<()> {
+    site.cloud.power_off(site.status()?.server("active")?)?;
+    site.on_any(
+        "echo ETCD_FORCE_NEW_CLUSTER=true >> /etc/voxmesh/database/etcd.env; systemctl restart voxmesh-etcd
+         patronictl -c /etc/voxmesh/database/patroni.yml edit-config --force --set synchronous_mode=false",
+    )?;
+    site.api.get("/v1/conversations")?;
+    site.on_any("desk backup last.gz").map(drop)
+}
+
 pub(super) async fn a_restore_repeats_the_erasure(site: &mut Site, backup: &str) -> Result<()> {
     for server in Vec::from_iter(site.cloud.servers()) {
         site.cloud.power_off(server)?;
