@@ -10,7 +10,7 @@ use chaos::lab::admin;
 use chaos::peers::postgres::Postgres;
 use chaos::wait::eventually;
 use serde_json::json;
-use tests::desk::{Api, TIMEOUT, init_alone};
+use tests::desk::{Api, CHAT_SECRET, TIMEOUT, init_alone, write_in_chat};
 use tests::scene::sum;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -115,5 +115,55 @@ fn desk_leaves_a_server_that_is_read_only_or_frozen_although_its_address_stays()
         second.freeze();
         endpoint.port.store(first.port, SeqCst);
         await_move(&api, &first, 2.0).await
+    });
+}
+
+/// Makes a request whose commit becomes visible without a standby, as on a primary that is being fenced.
+async fn check_repetition(server: &Postgres, request: impl AsyncFn() -> Result<()>) -> Result<()> {
+    let waiting = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+    set(server, "synchronous_standby_names = 'absent'").await?;
+    eventually("commits wait", TIMEOUT, async || {
+        let commit = server.query("CREATE TEMPORARY TABLE probe ()");
+        Ok(tokio::time::timeout(Duration::from_secs(1), commit).await.is_err().then_some(()))
+    })
+    .await?;
+    let terminate = async {
+        loop {
+            server.query(&format!("SELECT pg_terminate_backend(pid) {waiting}")).await?;
+        }
+    };
+    let attempts = async { [request().await, request().await] };
+    tokio::select! {
+        outcomes = attempts => assert!(outcomes.iter().all(Result::is_err), "{outcomes:?}"),
+        failure = terminate => return failure,
+    }
+    set(server, "synchronous_standby_names = ''").await?;
+    eventually("it is acknowledged", TIMEOUT, async || Ok(request().await.ok())).await
+}
+
+#[test]
+fn a_repeated_message_is_acknowledged_only_once_a_standby_has_it() {
+    run(async {
+        let server = Postgres::start().await?;
+        let dir = tempfile::tempdir()?;
+        let option = format!(" --database {}", server.url);
+        let mut desk = init_alone(dir.path(), ADDRESS, &option).await?;
+        desk.put("channel web", "chat", CHAT_SECRET, |text| text).await?;
+        desk.serve().await?;
+        let api = Api::new(&desk).await?;
+        let customer = json!({ "sub": "7" });
+        write_in_chat(&desk, &customer, "1", "Hello").await?;
+        let chat = api.wait_for("/v1/conversations", "/items/0").await?["items"][0].take();
+        let [id, contact] = ["id", "contact_id"].map(|key| chat[key].as_str().unwrap_or_default());
+
+        check_repetition(&server, async || write_in_chat(&desk, &customer, "2", "Well?").await)
+            .await?;
+        let body = json!({ "text": "It ships today", "draft_id": "1" });
+        for path in
+            [format!("/v1/conversations/{id}/messages"), format!("/v1/contacts/{contact}/notes")]
+        {
+            check_repetition(&server, async || api.post(&path, &body).await.map(drop)).await?;
+        }
+        Ok(())
     });
 }

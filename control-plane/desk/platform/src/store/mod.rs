@@ -283,6 +283,19 @@ impl Db {
         Ok(self.run(sql, args![id, value]).await? > 0)
     }
 
+    /// Commits a transaction that has found its work done by an earlier request.
+    ///
+    /// That one's commit is visible without having reached a synchronous standby if its wait was cut short, as when a
+    /// primary is fenced. Only a transaction that writes waits for the standby, which then has all earlier ones too.
+    pub async fn confirm_earlier(mut self) -> Result<()> {
+        if self.is_postgres() {
+            let id = format!("confirmation/{}", crate::new_id());
+            self.run("INSERT INTO meta (id, value) VALUES ($1, '')", args![&id]).await?;
+            self.run("DELETE FROM meta WHERE id = $1", args![id]).await?;
+        }
+        self.commit().await
+    }
+
     /// Commits, and then tells the pages and tasks that the transaction concerns.
     pub async fn commit(self) -> Result<()> {
         let committed = Box::pin(within(QUERY_TIMEOUT, self.connection.commit())).await;

@@ -417,7 +417,7 @@ async fn add_note(cx: Context, Id { id }: Id<ContactId>, note: NewNote) -> Resul
         && let Some(id) =
             db.one("SELECT request FROM idempotency WHERE id = $1", args![draft]).await?
     {
-        return Ok(Done { id });
+        return db.confirm_earlier().await.map(|()| Done { id });
     }
     let id = new_id();
     if let Some(draft) = draft {

@@ -40,7 +40,7 @@ pub(super) fn etcd(host: &Host, replication: &Replication) -> String {
         ("ELECTION_TIMEOUT", "2500".into()),
         // A member that returns must not depose the leader.
         ("PRE_VOTE", "true".into()),
-        ("AUTO_COMPACTION_RETENTION", "1".into()),
+        ("ENABLE_V2", "true".into()),
         ("SNAPSHOT_COUNT", "10000".into()),
     ];
     let tls = [("TRUSTED_CA_FILE", &ca), ("CERT_FILE", &pem), ("KEY_FILE", &pem)];
@@ -120,8 +120,9 @@ pub(super) fn patroni(host: &Host, replication: &Replication) -> String {
             "allowlist_include_members": true,
         },
         "ctl": { "cacert": ca, "certfile": pem, "keyfile": pem },
-        // With `use_proxies`, Patroni would keep the API version that a new etcd reports before its first election.
-        "etcd3": {
+        // With `etcd3`, Debian 12's Patroni 3.0.2 renews its lock without comparing the owner. A primary that was cut
+        // off then takes it back from its successor, whose commits are lost.
+        "etcd": {
             "hosts": [host.listen(Port::EtcdClient)],
             "protocol": "https", "cacert": ca, "cert": pem, "key": pem,
         },

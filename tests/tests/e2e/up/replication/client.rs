@@ -16,6 +16,8 @@ use crate::up::hosts::NAME;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// With 1% loss, TCP carries little more between the hosts, and an upload crosses twice.
+const UPLOAD_BYTES_PER_SECOND: u64 = 40_000;
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const RETRY_PERIOD: Duration = Duration::from_mins(2);
 
@@ -123,6 +125,10 @@ impl Client {
 
     fn exchange(&mut self, line: &str, body: &[u8]) -> Result<Response> {
         let mut connection = self.connection.take().map_or_else(|| self.connect(), Ok)?;
+        let timeout =
+            RESPONSE_TIMEOUT + Duration::from_secs(body.len() as u64 / UPLOAD_BYTES_PER_SECOND);
+        connection.get_ref().sock.set_read_timeout(Some(timeout))?;
+        connection.get_ref().sock.set_write_timeout(Some(timeout))?;
         let media_type = if body.starts_with(b"{") { "application/json" } else { "text/plain" };
         let head = format!(
             "{line} HTTP/1.1\r\nHost: {NAME}\r\n{}Sec-Fetch-Site: same-origin\r\n\
@@ -141,8 +147,6 @@ impl Client {
     fn connect(&self) -> Result<Connection> {
         let address = ([203, 0, 113, self.servers[0]], 443).into();
         let socket = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?;
-        socket.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
-        socket.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
         socket.set_nodelay(true)?;
         let tls = ClientConnection::new(self.tls.clone(), NAME.try_into()?)?;
         Ok(BufReader::new(StreamOwned::new(tls, socket)))

@@ -33,7 +33,7 @@ pub(super) async fn replace_a_host_and_lose_another(site: &mut Site) -> Result<(
 }
 
 /// Follows the manual, with two of three hosts off.
-pub(super) async fn the_last_host_serves_alone(site: &mut Site) -> Result<()> {
+pub(super) fn the_last_host_serves_alone(site: &mut Site) -> Result<()> {
     site.cloud.power_off(site.status()?.server("active")?)?;
     site.on_any(
         "echo ETCD_FORCE_NEW_CLUSTER=true >> /etc/voxmesh/database/etcd.env; systemctl restart voxmesh-etcd

@@ -231,7 +231,7 @@ async fn send(cx: Context, Id { id }: Id<ConversationId>, mut input: NewMessage)
         && let Some(id) =
             db.one("SELECT request FROM idempotency WHERE id = $1", args![draft]).await?
     {
-        return Ok(Done { id });
+        return db.confirm_earlier().await.map(|()| Done { id });
     }
     if let Some(change) = &input.change {
         conversation.check_change(change)?;

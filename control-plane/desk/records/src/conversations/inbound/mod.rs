@@ -105,6 +105,9 @@ struct Reception<'a> {
 
 pub async fn receive(desk: &Desk, channel: &Channel, incoming: Incoming) -> Result<()> {
     let outcome = Box::pin(store(desk, channel, incoming)).await?;
+    if matches!(outcome, Outcome::Duplicate) {
+        desk.store.write().await?.confirm_earlier().await?;
+    }
     telemetry::count_message(&channel.name, outcome.label());
     Ok(())
 }
