@@ -14,7 +14,7 @@ use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodRouter, get};
 use desk_platform::http::Api;
-use desk_platform::mesh::hosts::Sockets;
+use desk_platform::mesh::hosts::{Sockets, hosts_header};
 use desk_platform::{App, Desk, accounts, health};
 use mesh_host::http::respond;
 use mesh_web::{HSTS, RESPONSE_HEADERS, assets, request};
@@ -70,7 +70,8 @@ fn file(name: &str, content_type: &'static str, bundled: &'static [u8]) -> Metho
 fn build_routes(app: &App) -> (Router<Arc<Desk>>, Router) {
     let api = Api::new(app);
     let document = api.document();
-    let routes = api.into_router().route("/healthz", get(health::probe));
+    let probe = async |desk: State<Arc<Desk>>| (hosts_header(&desk), health::probe(desk).await);
+    let routes = api.into_router().route("/healthz", get(probe));
     // The script that other websites load.
     let widget =
         bundled!("widget.js", "text/javascript").layer(map_response(async |response: Response| {

@@ -170,6 +170,7 @@ mod tests {
                         ls search describe view inspect info fetch print status key";
         let standard_terms = [
             "status",
+            "desk status",
             "control members add",
             "control members remove",
             "hosts add",
@@ -177,6 +178,7 @@ mod tests {
         ];
         let uncountable = [
             "control",
+            "desk",
             "porting",
             "compliance",
             "audit",

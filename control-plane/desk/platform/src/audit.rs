@@ -18,7 +18,7 @@ use crate::store::{Db, args};
 use crate::{Desk, Timestamp, new_id, now};
 
 const HEAD: &str = "audit_head";
-pub(crate) const COPY_FOLDER: &str = "audit";
+pub(crate) const COPY_FOLDER: &str = crate::files::AUDIT_FOLDER;
 pub const COPY: &str = "audit/head";
 const BATCH: i64 = 1_000;
 const ACCEPT: &str = "audit.accept";

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use futures_util::future::{BoxFuture, join_all};
 use mesh_host::lax::Setting;
 use schemars::JsonSchema;
@@ -15,7 +15,6 @@ use serde::Serialize;
 
 use crate::documents::{Document, DocumentKind};
 use crate::http::{Api, Context, Empty, List, NoParams};
-use crate::mesh::hosts::Sockets;
 use crate::roles::Scope;
 use crate::store::older_instance;
 use crate::{App, Desk, audit, journal, new_id};
@@ -248,22 +247,12 @@ pub(crate) async fn find_database_problem(desk: &Desk) -> Option<&'static str> {
 
 /// For load balancers: whether this instance can serve.
 pub async fn probe(State(desk): State<Arc<Desk>>) -> Response {
-    let response = match find_database_problem(&desk).await {
+    match find_database_problem(&desk).await {
         None => mesh_host::http::plain(StatusCode::OK, "ok\n"),
         Some(problem) => {
             mesh_host::http::plain(StatusCode::SERVICE_UNAVAILABLE, format!("{problem}\n"))
         }
-    };
-    (hosts_header(&desk), response).into_response()
-}
-
-/// Tells this host's proxy where it may find another instance.
-pub fn hosts_header(desk: &Desk) -> Option<[(&'static str, String); 1]> {
-    let sockets = Sockets::of(desk);
-    let origins = sockets.centre.iter().filter_map(|url| url::Url::parse(url).ok());
-    let origins = origins.map(|url| url.origin().ascii_serialization().replacen("ws", "http", 1));
-    let origins = Vec::from_iter(origins);
-    (origins.len() > 1).then(|| [("voxmesh-hosts", origins.join(" "))])
+    }
 }
 
 pub fn routes(api: &mut Api) {

@@ -15,7 +15,7 @@ use crate::events::publish;
 use crate::store::{Cell, Db, Lifetime, Restore, Treatment, args, placeholders};
 use crate::{App, DAY, Desk, MINUTE, SECOND, Timestamp, audit, new_id, now};
 
-pub const FOLDER: &str = "journal";
+pub const FOLDER: &str = crate::files::JOURNAL_FOLDER;
 const FLUSH_INTERVAL: Duration = SECOND;
 const BATCH: usize = 200;
 /// The row of `meta` with an id from before the database's first entry.

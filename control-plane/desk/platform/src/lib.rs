@@ -17,6 +17,7 @@ pub mod events;
 pub mod files;
 pub mod forms;
 pub mod health;
+mod host_reports;
 pub mod http;
 pub mod ids;
 mod instance;

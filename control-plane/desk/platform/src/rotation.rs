@@ -8,8 +8,8 @@ use anyhow::{Result, bail, ensure};
 use mesh_host::diagnosis::facts::ReplicationStatus;
 
 use crate::health::Level;
+use crate::host_reports::list_reports;
 use crate::keys::{Key, Keyring};
-use crate::replication::status::list_reports;
 use crate::store::args;
 use crate::{App, Desk, MINUTE, SECOND, Timestamp, audit, now};
 

@@ -8,7 +8,8 @@ use anyhow::Result;
 use axum::Router;
 use axum::http::StatusCode;
 use desk_platform::config::Config;
-use desk_platform::{Desk, health, http, replication};
+use desk_platform::mesh::hosts::hosts_header;
+use desk_platform::{Desk, http, replication};
 use mesh_host::http::{Limits, plain, serve};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,7 +24,7 @@ pub(super) async fn refuse_during<T>(
     let listener = super::serve::bind("listen", listen).await?;
     let refuse = async move || {
         let response = plain(StatusCode::SERVICE_UNAVAILABLE, "this instance is a standby\n");
-        (desk.get().and_then(|desk| health::hosts_header(desk)), response)
+        (desk.get().and_then(|desk| hosts_header(desk)), response)
     };
     // A connection that stayed open would be refused after the promotion too.
     let limits = Limits { keep_alive: false, is_behind_proxy: true, ..http::LIMITS };

@@ -96,7 +96,7 @@ fn back_up(host: &Host, args: &Backup, given: Option<Url>, printer: &Printer) ->
     // The database of a host that has just joined is still being copied.
     if args.if_due
         && is_first
-        && let Err(error) = crate::replication::await_desk(host)
+        && let Err(error) = up::database::await_desk(host)
     {
         note(&format!("the first backup is tried again in a minute: {error:#}"));
         return Ok(ExitCode::from(EXIT_RETRY));

@@ -16,9 +16,8 @@ use serde_json::json;
 use crate::config::{DailyBackup, Host, Layout, Role, Settings};
 use crate::recovery::contents::list;
 use crate::recovery::{self, key};
-use crate::replication;
 use crate::up::storage::DeskConfig;
-use crate::up::{self, backups, hairpin, pair, systemd};
+use crate::up::{self, backups, database, hairpin, pair, systemd};
 
 #[derive(Args)]
 #[command(
@@ -58,7 +57,7 @@ pub fn run(args: &Down, printer: &Printer) -> Result<()> {
     let mut stopped = Vec::new();
     let timers = backups::TRIGGERS.into_iter().chain([backups::SERVICE]).map(str::to_owned);
     // The floating address stays until the POP has left its calls to the partner.
-    let last = [pair::UNIT].into_iter().chain(replication::services::UNITS).map(str::to_owned);
+    let last = [pair::UNIT].into_iter().chain(database::services::UNITS).map(str::to_owned);
     for unit in timers.chain(Role::stop_order().map(Role::unit)).chain(last) {
         if systemd::disable(&unit)? {
             printer.hint(&format!("stopped {unit}"));
@@ -175,7 +174,7 @@ fn list_elsewhere(host: &Host) -> Vec<String> {
 fn data_directories(layout: &Layout) -> impl Iterator<Item = PathBuf> {
     let sip = layout.sip_certificate().parent().map(Path::to_owned);
     let roles = Role::with_members().chain([Role::Notifier]);
-    let others = [recovery::home(layout), replication::HOME.into()];
+    let others = [recovery::home(layout), database::HOME.into()];
     roles.map(|role| layout.home(role)).chain(sip).chain(others)
 }
 
@@ -197,7 +196,7 @@ fn wipe(layout: &Layout) -> Result<()> {
     let of_role = |role| [layout.config(role), layout.environment_file(role)];
     let own = [
         DROP_IN.into(),
-        replication::CONFIG_DIR.into(),
+        database::CONFIG_DIR.into(),
         backups::PATHS_DROP_IN.into(),
         pair::DROP_IN.into(),
         layout.root().join(pair::ENVIRONMENT_FILE),

@@ -20,7 +20,6 @@ use crate::config::{Certificate, Detected, Floating, Host, Layout, Port, Role, S
 use crate::hosts::file::HostFile;
 use crate::hosts::partner::SHARED_PORTS;
 use crate::probe::{self, Target};
-use crate::replication;
 use crate::up::report::{firewall, firewall_text};
 use crate::up::{self, Run, flags};
 
@@ -145,8 +144,8 @@ fn merge(file: &HostFile, layout: &Layout) -> Result<Settings> {
     if settings.replication.is_none() && new.replication.is_some() {
         settings.replication = new.replication;
         settings.backup = settings.backup.or(new.backup);
-        settings.ports.retain(|port, _| !replication::PORTS.contains(port));
-        settings.ports.extend(new.ports.iter().filter(|it| replication::PORTS.contains(it.0)));
+        settings.ports.retain(|port, _| !Port::DATABASE.contains(port));
+        settings.ports.extend(new.ports.iter().filter(|it| Port::DATABASE.contains(it.0)));
     }
     if let Some(floating) = new.floating {
         let local = settings.floating.and_then(|old| old.local);
@@ -176,7 +175,7 @@ impl Join {
         );
         ensure!(
             settings.replication.is_none()
-                || self.ports.iter().all(|it| !replication::PORTS.contains(&it.0)),
+                || self.ports.iter().all(|it| !Port::DATABASE.contains(&it.0)),
             "the hosts of the database have the same ports for it: leave those out of --port"
         );
         settings.ports.extend(self.ports.iter().copied());

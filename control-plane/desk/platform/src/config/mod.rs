@@ -16,6 +16,7 @@ use url::Url;
 
 pub use self::engines::{Engine, Engines};
 use crate::roles::Role;
+use crate::store::Replication;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -58,6 +59,8 @@ pub struct Config {
     pub reach: Vec<String>,
     pub mesh: Mesh,
     pub control: Option<Control>,
+    /// A table that [`meshctl desk replicate`](/manual/replicate/) writes. This host's server is then used instead
+    /// of `database`.
     pub replication: Option<Replication>,
     pub recordings: Option<Recordings>,
     #[serde(default)]
@@ -169,35 +172,6 @@ pub struct Control {
     pub ca: PathBuf,
     /// A file with desk's certificate and key.
     pub cert: PathBuf,
-}
-
-#[derive(Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Replication {
-    /// This host's id. [`meshctl desk replicate`](/manual/replicate/) writes this table.
-    pub host: String,
-    /// The URL of this host's PostgreSQL server, which is used instead of `database`.
-    pub server: String,
-    /// The certificate of the servers' CA.
-    pub ca: Option<PathBuf>,
-    /// A file with the certificate and key for the primary of another host.
-    pub cert: Option<PathBuf>,
-    /// `IP:PORT` at which this host's etcd reports its health.
-    pub etcd: Option<SocketAddr>,
-}
-
-impl Replication {
-    fn check(&self) -> Result<()> {
-        ensure!(
-            crate::store::is_postgres(&self.server),
-            "replication.server must be like postgres://USER@HOST/DATABASE"
-        );
-        ensure!(
-            self.ca.is_some() == self.cert.is_some(),
-            "replication.ca and replication.cert need each other"
-        );
-        Ok(())
-    }
 }
 
 #[derive(Deserialize)]

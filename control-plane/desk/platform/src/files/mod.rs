@@ -14,11 +14,13 @@ use mesh_storage::recordings::Store as Place;
 
 use self::table::FileTable;
 pub use self::table::TABLES;
+use crate::Timestamp;
 use crate::store::Store;
-use crate::{Timestamp, audit, journal};
 
+pub(crate) const AUDIT_FOLDER: &str = "audit";
+pub(crate) const JOURNAL_FOLDER: &str = "journal";
 pub const ERASURES_FOLDER: &str = "erasures";
-const MIRRORED_FOLDERS: [&str; 2] = [journal::FOLDER, ERASURES_FOLDER];
+const MIRRORED_FOLDERS: [&str; 2] = [JOURNAL_FOLDER, ERASURES_FOLDER];
 
 pub struct Files {
     place: Place,
@@ -40,7 +42,7 @@ fn folder_of(name: &str) -> &str {
 
 /// Returns whether a replicated host has the files of this folder in its directory.
 pub fn is_on_each_host(folder: &str) -> bool {
-    folder == audit::COPY_FOLDER || MIRRORED_FOLDERS.contains(&folder)
+    folder == AUDIT_FOLDER || MIRRORED_FOLDERS.contains(&folder)
 }
 
 impl Files {
@@ -60,7 +62,7 @@ impl Files {
     /// Returns the table and the place, as far as they have this file or folder.
     fn locate(&self, name: &str) -> (Option<&FileTable>, Option<&Place>) {
         let folder = folder_of(name);
-        let table = self.table.as_ref().filter(|_| folder != audit::COPY_FOLDER);
+        let table = self.table.as_ref().filter(|_| folder != AUDIT_FOLDER);
         (table, Some(&self.place).filter(|_| table.is_none() || is_on_each_host(folder)))
     }
 

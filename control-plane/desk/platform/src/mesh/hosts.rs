@@ -102,6 +102,15 @@ fn socket_origin(web_url: &str) -> Option<String> {
     origin.chars().all(is_plain).then_some(origin)
 }
 
+/// Tells this host's proxy where it may find another instance.
+pub fn hosts_header(desk: &Desk) -> Option<[(&'static str, String); 1]> {
+    let sockets = Sockets::of(desk);
+    let origins = sockets.centre.iter().filter_map(|url| Url::parse(url).ok());
+    let origins = origins.map(|url| url.origin().ascii_serialization().replacen("ws", "http", 1));
+    let origins = Vec::from_iter(origins);
+    (origins.len() > 1).then(|| [("voxmesh-hosts", origins.join(" "))])
+}
+
 fn file(desk: &Desk) -> Option<PathBuf> {
     Some(desk.config.control.as_ref()?.cert.with_file_name("pops.json"))
 }

@@ -37,7 +37,7 @@ pub(super) async fn get(desk: &Desk, request: Request) -> Result<Response> {
     if status.database_error.is_none() {
         let mut db = desk.store.read().await?;
         status.channel_errors = load_channel_errors(&mut db).await?;
-        status.replication = crate::replication::status::read(desk, &mut db).await?;
+        status.replication = crate::host_reports::read(desk, &mut db).await?;
         status.reconnects = Settings::load(&mut db).await?.reconnect_dropped_calls;
     }
     Ok(mesh_web::request::json(&status))

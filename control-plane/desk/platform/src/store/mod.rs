@@ -30,6 +30,7 @@ pub use self::pooler::delivers_notifications;
 pub use self::pools::Store;
 pub use self::postgres::{is_postgres, new_listener};
 use self::refusals::Refusals;
+pub use self::replicated::Replication;
 pub(crate) use self::replicated::ask_own_server;
 use self::row::Rows;
 pub use self::row::{Cell, label, placeholders};

@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result};
 use serde::de::DeserializeOwned;
 use sqlx::PgPool;
 
+use super::Replication;
 use super::changes::Changes;
 use super::postgres::{describe, is_postgres};
 use super::primary::{self, Primary};
@@ -17,7 +18,6 @@ use super::{
     ACQUIRE_TIMEOUT, Cell, Connection, Db, QUERY_TIMEOUT, SigningKey, args, pooler, postgres,
     replicated, sqlite, within,
 };
-use crate::config::Replication;
 use crate::{now, telemetry};
 
 const SQLITE_READERS: usize = 8;

@@ -1,12 +1,44 @@
 //! Finds the primary of a replicated database through this host's own server, which is or follows it.
 
-use anyhow::{Context as _, Result};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, ensure};
+use serde::Deserialize;
 use sqlx::{ConnectOptions as _, Connection as _};
 use url::Url;
 
-use super::postgres::{options, read_text};
+use super::postgres::{is_postgres, options, read_text};
 use super::primary::{PROBE_TIMEOUT, Primary};
-use crate::config::Replication;
+
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Replication {
+    /// This host's id.
+    pub host: String,
+    /// The URL of this host's PostgreSQL server, which is used instead of `database`.
+    pub server: String,
+    /// The certificate of the servers' CA.
+    pub ca: Option<PathBuf>,
+    /// A file with the certificate and key for the primary of another host.
+    pub cert: Option<PathBuf>,
+    /// `IP:PORT` at which this host's etcd reports its health.
+    pub etcd: Option<SocketAddr>,
+}
+
+impl Replication {
+    pub(crate) fn check(&self) -> Result<()> {
+        ensure!(
+            is_postgres(&self.server),
+            "replication.server must be like postgres://USER@HOST/DATABASE"
+        );
+        ensure!(
+            self.ca.is_some() == self.cert.is_some(),
+            "replication.ca and replication.cert need each other"
+        );
+        Ok(())
+    }
+}
 
 const FIND_PRIMARY: &str = "SELECT CASE WHEN pg_is_in_recovery() \
     THEN COALESCE((SELECT sender_host || ' ' || sender_port FROM pg_stat_wal_receiver), '') \
@@ -27,7 +59,7 @@ pub(super) async fn find(replication: &Replication) -> Result<Primary> {
     let fix = "see `meshctl desk status`, or use another host";
     let answer = ask_own_server(replication, FIND_PRIMARY).await;
     let answer = answer.with_context(|| format!("this host's database cannot be used: {fix}"))?;
-    anyhow::ensure!(!answer.is_empty(), "this host's database follows no primary: {fix}");
+    ensure!(!answer.is_empty(), "this host's database follows no primary: {fix}");
     Ok(match answer.split_once(' ') {
         Some((host, port)) => {
             Primary { url: remote_url(replication, host, port)?, started_at: String::new() }

@@ -6,7 +6,11 @@ use std::path::{Path, PathBuf};
 use toml::Value;
 
 use super::{Certificate, Host, Port, Role};
-use crate::replication::{self, certificates};
+
+pub(crate) const DATABASE_SOCKET_DIR: &str = "/run/voxmesh-database";
+/// In desk's directory.
+pub(crate) const DATABASE_CERT: &str = "database.pem";
+pub(crate) const DATABASE_CA: &str = "database-ca.pem";
 
 pub(crate) struct Key {
     /// `key` or `table.key`.
@@ -251,13 +255,18 @@ impl Host {
         keys.extend(self.client_keys(Role::Desk));
         let replicated = [
             Key::new("replication.host", self.settings.id.clone()),
-            Key::new("replication.server", replication::desk_url(self)),
-            Key::new("replication.ca", certificates::DESK_CA),
-            Key::new("replication.cert", certificates::DESK),
+            Key::new("replication.server", self.database_url()),
+            Key::new("replication.ca", DATABASE_CA),
+            Key::new("replication.cert", DATABASE_CERT),
             Key::new("replication.etcd", self.listen(Port::EtcdAdmin).to_string()),
         ];
         keys.extend(replicated.map(|key| key.when(self.is_replicated())));
         keys
+    }
+
+    pub(crate) fn database_url(&self) -> String {
+        let port = self.port(Port::Postgres);
+        format!("postgres://desk@localhost:{port}/desk?host={DATABASE_SOCKET_DIR}")
     }
 
     /// Whether its desk uses the database of `meshctl desk replicate`.

@@ -14,6 +14,7 @@ mod service;
 mod settings;
 mod state;
 
+pub(crate) use keys::{DATABASE_CA, DATABASE_CERT, DATABASE_SOCKET_DIR};
 pub use layout::Layout;
 pub(crate) use ports::{Listener, Port, Protocol};
 pub use role::Role;

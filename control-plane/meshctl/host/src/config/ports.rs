@@ -9,7 +9,6 @@ use mesh_identity::first::{API_PORT, JOIN_PORT};
 use serde::{Deserialize, Serialize};
 
 use super::{Certificate, Config, Host, Role};
-use crate::replication;
 
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// The port of the workspace where 443 is another proxy's, or needs privileges.
@@ -65,6 +64,9 @@ pub(crate) struct Listener {
 }
 
 impl Port {
+    pub(crate) const DATABASE: [Self; 5] =
+        [Self::Postgres, Self::Etcd, Self::Patroni, Self::EtcdClient, Self::EtcdAdmin];
+
     /// As in `--port` and `host.toml`.
     pub(crate) fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
@@ -208,7 +210,7 @@ impl Host {
             (Port::MemberSip | Port::MemberSipTls, _) if self.settings.partner => false,
             (Port::SipTls | Port::MemberSipTls, _) => self.settings.has_sip_tls(),
             (Port::Join, _) => self.has(Role::Signer),
-            _ if replication::PORTS.contains(&port) => self.settings.replication.is_some(),
+            _ if Port::DATABASE.contains(&port) => self.settings.replication.is_some(),
             _ => true,
         };
         let role = port.row().1;

@@ -23,8 +23,7 @@ use super::inventory::{Entry, Inventory};
 use super::partner::Partner;
 use crate::config::{Certificate, Detected, Host, Layout, Port, Role, Settings};
 use crate::probe::{self, Target};
-use crate::replication::certificates::Keys;
-use crate::replication::members;
+use crate::up::database::certificates::Keys;
 use crate::up::storage::DeskConfig;
 use crate::up::{self, Run};
 use crate::{objects, reach};
@@ -98,7 +97,7 @@ pub(crate) async fn prepare(args: &Add, run: &mut Run<'_>, printer: &Printer) ->
         new.roles.insert(Role::Control);
         new.roles.extend(signers.is_empty().then_some(Role::Signer));
     }
-    members::admit(&run.host, &mut new, public, &inventory, printer).await?;
+    super::database::admit(&run.host, &mut new, public, &inventory, printer).await?;
     new.forwards = new.roles.contains(&Role::Desk);
     ensure!(
         new.forwards || !args.desk,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::named_file::NamedFile;
 use crate::config::{Host, Layout, Role, Settings, named_paths};
 use crate::probe::Target;
-use crate::replication::certificates::Keys;
+use crate::up::database::certificates::Keys;
 use crate::up::storage::DeskConfig;
 
 #[derive(Serialize, Deserialize)]
@@ -94,7 +94,7 @@ impl DeskFiles {
         let table = toml::Value::Table(table);
         let variables = layout.environment(Role::Desk)?;
         let values = strings(&table).into_iter().chain(variables.iter().map(|(_, it)| it.as_str()));
-        let own = strings(&table).into_iter().chain([crate::replication::SHARED_ENVIRONMENT]);
+        let own = strings(&table).into_iter().chain([crate::up::database::SHARED_ENVIRONMENT]);
         let own = own.map(|value| home.join(value));
         for path in BTreeSet::from_iter(own.chain(values.flat_map(named_paths))) {
             let name = path.strip_prefix(&home).ok().and_then(Path::to_str);

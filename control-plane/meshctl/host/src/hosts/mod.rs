@@ -4,6 +4,7 @@
 //! from which `up` starts a host. Both can be repeated. The mesh stores no list of hosts: see [`inventory`].
 
 pub mod add;
+pub(crate) mod database;
 pub(crate) mod file;
 pub(crate) mod inventory;
 pub(crate) mod named_file;

@@ -10,7 +10,6 @@ use serde_json::json;
 
 use super::inventory::{ControlNode, Inventory};
 use crate::config::{Host, Layout, Settings};
-use crate::replication;
 
 pub(super) async fn run(id: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let inventory = Inventory::fetch(mesh).await?;
@@ -53,7 +52,7 @@ pub(super) async fn run(id: &str, mesh: &Mesh, printer: &Printer) -> Result<()> 
         review::print_warnings(stored.warnings, printer);
     }
     let address = host.map(|host| host.address.as_str());
-    let had_database = replication::members::remove(find_own(mesh)?, id, address).await?;
+    let had_database = super::database::remove(find_own(mesh)?, id, address).await?;
     let node = host.and_then(|host| host.control.as_ref());
     if let Some(node) = node {
         members::change(vec![member_change::Kind::Remove(node.node_id)], &write, mesh).await?;

@@ -14,10 +14,10 @@ use meshctl_client::table::Printer;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 
-use super::{HOME, configs};
 use crate::config::{Config, Host, Layout, Port, Replication, Role};
 use crate::recovery::contents::list;
 use crate::up::Run;
+use crate::up::database::{HOME, configs};
 
 const INSTALL: &str = "run `apt-get install postgresql patroni etcd-server python3-etcd` there";
 /// The log that PostgreSQL keeps, and etcd's files.

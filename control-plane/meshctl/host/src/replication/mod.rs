@@ -3,56 +3,17 @@
 //! Patroni promotes, and etcd's list of members says which hosts belong to the cluster. `hosts add` and `join` set up
 //! each member, both for `replicate` and when one is replaced.
 
-pub(crate) mod certificates;
 mod checks;
-mod cluster;
-mod configs;
-pub(crate) mod members;
 mod repair;
 mod replicate;
-pub(crate) mod services;
-mod status;
-
-use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Subcommand;
 use meshctl_client::table::Printer;
 
-pub use self::status::find_active;
-use crate::config::{Host, Layout, Port, Role, Settings};
-use crate::up::running;
-
-pub(crate) const PORTS: [Port; 5] =
-    [Port::Postgres, Port::Etcd, Port::Patroni, Port::EtcdClient, Port::EtcdAdmin];
-/// The file beside desk.toml with a bucket's variables, which desk shares.
-pub(crate) const SHARED_ENVIRONMENT: &str = "shared.env";
-/// The user of both units, and their `StateDirectory=` and `RuntimeDirectory=`.
-const USER: &str = "voxmesh-database";
-pub(crate) const HOME: &str = "/var/lib/voxmesh-database";
-const SOCKET_DIR: &str = "/run/voxmesh-database";
-/// Backups have no subdirectory of /etc/voxmesh, and a restored host begins with SQLite.
-pub(crate) const CONFIG_DIR: &str = "/etc/voxmesh/database";
-
-fn config_file(name: &str) -> PathBuf {
-    Path::new(CONFIG_DIR).join(name)
-}
-
-pub(crate) fn desk_url(host: &Host) -> String {
-    format!("postgres://desk@localhost:{}/desk?host={SOCKET_DIR}", host.port(Port::Postgres))
-}
-
-/// Runs `desk replication` with these words.
-fn run_desk(host: &Host, words: &[&str]) -> Result<()> {
-    let mut command = running::command(&host.layout, Role::Desk, &Layout::program(Role::Desk)?)?;
-    command.arg("--config").arg(host.layout.config(Role::Desk));
-    crate::up::output(command.arg("replication").args(words)).map(drop)
-}
-
-/// Waits until a replicated host's desk could serve. Its port is open long before that.
-pub(crate) fn await_desk(host: &Host) -> Result<()> {
-    if host.is_replicated() { run_desk(host, &["wait"]) } else { Ok(()) }
-}
+use crate::config::{Host, Layout, Settings};
+use crate::up::database::status;
+pub use crate::up::database::status::find_active;
 
 #[derive(Subcommand)]
 pub enum Desk {

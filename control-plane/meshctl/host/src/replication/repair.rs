@@ -8,8 +8,8 @@ use anyhow::Result;
 use meshctl_client::table::Printer;
 use serde_json::json;
 
-use super::cluster::Cluster;
 use crate::config::{Host, Port};
+use crate::up::database::cluster::Cluster;
 
 const CHECKS: u32 = 10;
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);

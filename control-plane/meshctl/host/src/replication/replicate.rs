@@ -15,14 +15,15 @@ use mesh_host::diagnosis::facts::ReplicationStatus;
 use meshctl_client::table::{Printer, note};
 use serde_json::json;
 
-use super::certificates::{self, Keys};
 use super::checks::{self, Inspection, Plan};
-use super::cluster::Cluster;
-use super::status::{self, Status};
-use super::{PORTS, SHARED_ENVIRONMENT, members, run_desk, services};
 use crate::config::{Config, Host, Layout, Port, Replication, Role};
 use crate::hosts::add::{self, Add};
+use crate::hosts::database::check_residency;
 use crate::hosts::inventory::{Entry, Inventory};
+use crate::up::database::certificates::{self, Keys};
+use crate::up::database::cluster::Cluster;
+use crate::up::database::status::{self, Status};
+use crate::up::database::{SHARED_ENVIRONMENT, await_desk, run_desk, services};
 use crate::up::storage::DeskConfig;
 use crate::up::{self, Run};
 
@@ -69,7 +70,7 @@ pub(super) async fn run(args: &Replicate, printer: &Printer) -> Result<()> {
     // Another host's copy is outdated until the first host has switched to it.
     let is_first = !run.host.is_replicated();
     if !is_first {
-        super::await_desk(&run.host).context("nothing was changed")?;
+        await_desk(&run.host).context("nothing was changed")?;
     }
     Keys::issue(planned.settings.addresses().advertised(), false)?.install(&planned)?;
     add::create_forwarding_key(&planned)?;
@@ -196,7 +197,7 @@ impl Replicate {
         check_storage(&own.layout)?;
         let mut members = BTreeMap::new();
         for host in hosts {
-            members::check_residency(&own.layout, &host.id, &host.region)?;
+            check_residency(&own.layout, &host.id, &host.region)?;
             let address = host.address.parse();
             members.insert(
                 host.id.clone(),
@@ -213,7 +214,7 @@ impl Replicate {
             ports: settings.ports.clone(),
             data_bytes: checks::measure_data(&own.layout)?,
         };
-        plan.ports.retain(|port, _| PORTS.contains(port));
+        plan.ports.retain(|port, _| Port::DATABASE.contains(port));
         printer.hint("checking the hosts");
         plan.check(planned.clone(), printer).await.with_context(|| id.clone())?;
         planned.settings.replication.get_or_insert_with(|| plan.replication.clone());
@@ -329,7 +330,7 @@ async fn copy(run: &mut Run<'_>, printer: &Printer) -> Result<()> {
     status::switch_over(&Cluster::new(&host)?, &host.settings.id, printer).await?;
     let version = host.settings.replication.as_ref().map_or(0, |it| it.postgresql);
     services::create_database(&host, version)?;
-    let mut arguments = vec![format!("--to={}", super::desk_url(&host))];
+    let mut arguments = vec![format!("--to={}", host.database_url())];
     arguments
         .extend((!DeskConfig::load(&host.layout)?.has_bucket()).then(|| "--with-files".into()));
     run.copy(&arguments, &BTreeMap::new())

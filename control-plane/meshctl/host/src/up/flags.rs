@@ -12,7 +12,6 @@ use meshctl_client::values::{country, label};
 
 use crate::config::{Certificate, Detected, Host, LETS_ENCRYPT, Layout, Port, Role, Settings};
 use crate::notifications::receiver::email;
-use crate::replication;
 
 const ADDRESSES: &str = "Addresses";
 const CERTIFICATE: &str = "Certificate for browsers";
@@ -315,7 +314,7 @@ fn check_unchanged(old: &Settings, new: &Settings, has_desk: bool) -> Result<()>
             "--{flag} is {old}, and cannot change: certificates and objects name it"
         );
     }
-    let ports = |settings: &Settings| replication::PORTS.map(|it| settings.ports.get(&it).copied());
+    let ports = |settings: &Settings| Port::DATABASE.map(|it| settings.ports.get(&it).copied());
     ensure!(
         old.replication.is_none() || ports(old) == ports(new),
         "--port cannot change the ports of the replicated database, which all its hosts share"

@@ -8,6 +8,7 @@ mod adoption;
 pub(crate) mod backups;
 mod certificate;
 mod configs;
+pub(crate) mod database;
 pub(crate) mod flags;
 pub(crate) mod hairpin;
 pub mod notifications;

@@ -9,7 +9,6 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 use super::Run;
 use crate::config::{Layout, Listener, Port, Protocol, Role};
-use crate::replication;
 
 /// The databases and logs of a first start fit into this, above the reserve below which a control node
 /// refuses writes.
@@ -91,8 +90,8 @@ impl Run<'_> {
             let is_running = has_process || self.is_running(role)?;
             for listener in listeners.iter().filter(|listener| listener.role == role) {
                 // A running service holds its ports, and its check tests those that the operator has chosen.
-                let is_held = match replication::PORTS.contains(&listener.port) {
-                    true => replication::services::holds(listener.port),
+                let is_held = match Port::DATABASE.contains(&listener.port) {
+                    true => super::database::services::holds(listener.port),
                     false => is_running && self.had(listener) || self.is_partners(listener),
                 };
                 if !(is_held || self.is_edited(listener)) {
@@ -134,7 +133,7 @@ impl Run<'_> {
 
     /// Whether the service's file, once updated, names another port than the settings do.
     fn is_edited(&self, listener: &Listener) -> bool {
-        if replication::PORTS.contains(&listener.port) {
+        if Port::DATABASE.contains(&listener.port) {
             return false;
         }
         let port = listener.address.port().to_string();

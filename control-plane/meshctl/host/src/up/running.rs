@@ -82,5 +82,5 @@ pub async fn restart(host: &Host, role: Role) -> Result<()> {
         );
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    if role == Role::Desk { crate::replication::await_desk(host) } else { Ok(()) }
+    if role == Role::Desk { super::database::await_desk(host) } else { Ok(()) }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use chaos::peers::browser::{Browser, Engine, Page};
 use serde_json::json;
-use tests::console::{self, click, shows};
+use tests::console::{self, click};
 use tests::desk::widget::{FRAME, type_into, widget_shows, write};
 
 use super::failover::REJOIN_LIMIT;
@@ -89,13 +89,10 @@ async fn reload(page: &Page, selector: &str) -> Result<()> {
 async fn reload_and_answer(site: &Site, agent: &Page) -> Result<()> {
     reload(agent, "nav").await?;
     site.dial(2)?;
-    let text = "document.body.innerText";
-    await_true(agent, &format!("/Ringing|Start taking calls/.test({text})")).await?;
-    if agent.eval(&format!("{text}.includes('Start taking calls')")).await? {
-        click(agent, "Start taking calls").await?;
-    }
-    click(agent, "Answer").await?;
-    shows(agent, "On call").await
+    // An offer can end, and the status can change, between two steps.
+    let answer = "[...document.querySelectorAll('button')]
+        .find((it) => /^(Answer|Start taking calls)/.test(it.innerText.trim()))?.click()";
+    await_true(agent, &format!("/On call/.test(document.body.innerText) || {answer}")).await
 }
 
 async fn time(since: Instant, step: impl Future<Output = Result<()>>) -> Result<Duration> {

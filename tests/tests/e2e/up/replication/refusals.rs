@@ -13,7 +13,7 @@ const RESTORE_SETTINGS: &str = "cat desk.toml > /var/lib/voxmesh-desk/desk.toml"
 
 /// A server, a script that causes a fault there, one that ends it, and a part of the refusal.
 const FAULTS: [(u8, &str, &str, &str); 8] = [
-    (3, "mv /usr/bin/patroni /root", "mv /root/patroni /usr/bin", "apt-get install"),
+    (3, "mv /usr/bin/patroni .", "mv patroni /usr/bin", "apt-get install"),
     (
         2,
         "systemd-run --unit other --socket-property ListenStream=7003 sleep infinity",

@@ -27,18 +27,18 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
-pub(super) struct Cluster<'a> {
-    pub(super) host: &'a Host,
+pub(crate) struct Cluster<'a> {
+    pub(crate) host: &'a Host,
     tls: TlsConnector,
 }
 
 #[derive(Deserialize)]
-pub(super) struct EtcdMember {
+pub(crate) struct EtcdMember {
     #[serde(rename = "ID")]
-    pub(super) id: String,
+    pub(crate) id: String,
     /// Empty if it was added later, and has not started yet.
     #[serde(default)]
-    pub(super) name: String,
+    pub(crate) name: String,
     #[serde(rename = "peerURLs")]
     peer_urls: Vec<String>,
     #[serde(default, rename = "clientURLs")]
@@ -46,29 +46,29 @@ pub(super) struct EtcdMember {
 }
 
 #[derive(Deserialize)]
-pub(super) struct PatroniMember {
-    pub(super) name: String,
-    pub(super) role: String,
+pub(crate) struct PatroniMember {
+    pub(crate) name: String,
+    pub(crate) role: String,
     #[serde(default)]
-    pub(super) state: String,
-    pub(super) host: Option<IpAddr>,
-    pub(super) timeline: Option<u64>,
+    pub(crate) state: String,
+    pub(crate) host: Option<IpAddr>,
+    pub(crate) timeline: Option<u64>,
 }
 
 /// A standby that is connected to the primary.
 #[derive(Deserialize)]
-pub(super) struct Stream {
-    pub(super) application_name: String,
-    pub(super) state: String,
-    pub(super) sync_state: String,
+pub(crate) struct Stream {
+    pub(crate) application_name: String,
+    pub(crate) state: String,
+    pub(crate) sync_state: String,
 }
 
 impl EtcdMember {
-    pub(super) const fn has_started(&self) -> bool {
+    pub(crate) const fn has_started(&self) -> bool {
         !self.client_urls.is_empty()
     }
 
-    pub(super) fn address(&self) -> Option<IpAddr> {
+    pub(crate) fn address(&self) -> Option<IpAddr> {
         let at = self.peer_urls.first()?.strip_prefix("https://")?;
         Some(at.parse::<SocketAddr>().ok()?.ip())
     }
@@ -80,7 +80,7 @@ fn take<T: DeserializeOwned>(mut response: Value, field: &str) -> Result<Vec<T>>
 }
 
 impl<'a> Cluster<'a> {
-    pub(super) fn new(host: &'a Host) -> Result<Self> {
+    pub(crate) fn new(host: &'a Host) -> Result<Self> {
         let mut roots = RootCertStore::empty();
         let read = |name| meshctl_client::text::read_bytes(&config_file(name));
         roots.add(CertificateDer::from_pem_slice(&read(CA)?)?)?;
@@ -124,18 +124,18 @@ impl<'a> Cluster<'a> {
         Ok(serde_json::from_str(&text).unwrap_or_default())
     }
 
-    pub(super) async fn etcd(&self, operation: &str, body: Value) -> Result<Value> {
+    pub(crate) async fn etcd(&self, operation: &str, body: Value) -> Result<Value> {
         let to = self.host.listen(Port::EtcdClient);
         let response = self.send(to, &format!("POST /v3/{operation}"), &body).await;
         response.context("this host's etcd has failed: see `journalctl -u voxmesh-etcd`")
     }
 
-    pub(super) async fn etcd_members(&self) -> Result<Vec<EtcdMember>> {
+    pub(crate) async fn etcd_members(&self) -> Result<Vec<EtcdMember>> {
         take(self.etcd("cluster/member/list", json!({})).await?, "members")
     }
 
     /// Asks a member's Patroni.
-    pub(super) async fn patroni_at(&self, ip: IpAddr, line: &str, body: Value) -> Result<Value> {
+    pub(crate) async fn patroni_at(&self, ip: IpAddr, line: &str, body: Value) -> Result<Value> {
         let ip = match ip {
             _ if ip != self.host.settings.addresses().advertised() => ip,
             IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
@@ -148,12 +148,12 @@ impl<'a> Cluster<'a> {
         })
     }
 
-    pub(super) async fn patroni(&self, line: &str, body: Value) -> Result<Value> {
+    pub(crate) async fn patroni(&self, line: &str, body: Value) -> Result<Value> {
         self.patroni_at(self.host.settings.addresses().advertised(), line, body).await
     }
 
     /// Returns the members whose Patroni runs, as this host or else another knows them.
-    pub(super) async fn patroni_members(&self) -> Result<Vec<PatroniMember>> {
+    pub(crate) async fn patroni_members(&self) -> Result<Vec<PatroniMember>> {
         const LIST: &str = "GET /cluster";
         let error = match self.patroni(LIST, Value::Null).await {
             Ok(response) => return take(response, "members"),
@@ -169,7 +169,7 @@ impl<'a> Cluster<'a> {
         take(select_ok(asked).await.map_err(|_| error)?.0, "members")
     }
 
-    pub(super) async fn streams(&self, primary: &PatroniMember) -> Result<Vec<Stream>> {
+    pub(crate) async fn streams(&self, primary: &PatroniMember) -> Result<Vec<Stream>> {
         let address = primary.host.context("the primary has no address")?;
         take(self.patroni_at(address, "GET /patroni", Value::Null).await?, "replication")
     }

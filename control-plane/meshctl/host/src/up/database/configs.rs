@@ -10,15 +10,15 @@ use crate::config::{Host, Port, Replication, Role};
 
 const HEADER: &str = "# Written by `meshctl up`. Do not edit it.\n";
 
-pub(super) fn peer_url(host: &Host, address: IpAddr) -> String {
+pub(crate) fn peer_url(host: &Host, address: IpAddr) -> String {
     format!("https://{}", SocketAddr::new(address, host.port(Port::Etcd)))
 }
 
-pub(super) fn programs(version: u16) -> String {
+pub(crate) fn programs(version: u16) -> String {
     format!("/usr/lib/postgresql/{version}/bin")
 }
 
-pub(super) fn etcd(host: &Host, replication: &Replication) -> String {
+pub(crate) fn etcd(host: &Host, replication: &Replication) -> String {
     let [ca, pem] = [CA, HOST].map(|name| config_file(name).display().to_string());
     let members = replication.members.iter();
     let members = members.map(|(id, address)| format!("{id}={}", peer_url(host, *address)));
@@ -54,7 +54,7 @@ pub(super) fn etcd(host: &Host, replication: &Replication) -> String {
 }
 
 /// Admits only the members' addresses. Patroni keeps it in etcd, so that all hosts have the same.
-pub(super) fn client_rules(addresses: impl Iterator<Item = IpAddr>) -> Vec<String> {
+pub(crate) fn client_rules(addresses: impl Iterator<Item = IpAddr>) -> Vec<String> {
     let local = ["all postgres", "replication replicator", "desk desk"];
     let remote = ["replication replicator", "postgres replicator,rewinder", "desk desk"];
     let networks = addresses.map(|ip| format!("{ip}/{}", if ip.is_ipv4() { 32 } else { 128 }));
@@ -102,7 +102,7 @@ fn bootstrap(replication: &Replication) -> Value {
 }
 
 /// JSON is also YAML.
-pub(super) fn patroni(host: &Host, replication: &Replication) -> String {
+pub(crate) fn patroni(host: &Host, replication: &Replication) -> String {
     let [ca, pem] = [CA, HOST].map(config_file);
     let login = |user| json!({ "username": user, "sslmode": "verify-full", "sslrootcert": ca, "sslcert": pem, "sslkey": pem });
     let desk = Role::Desk.user();

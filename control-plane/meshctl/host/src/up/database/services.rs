@@ -35,7 +35,7 @@ pub(crate) fn holds(port: Port) -> bool {
 }
 
 /// Lets a running Patroni and its PostgreSQL read their configuration and certificate again.
-pub(super) fn reload() -> Result<()> {
+pub(crate) fn reload() -> Result<()> {
     if systemctl(&["is-active", PATRONI]).is_ok() {
         systemctl(&["reload", PATRONI])?;
     }
@@ -76,7 +76,7 @@ fn enable(unit: &str) -> Result<()> {
 }
 
 /// Creates desk's user and database, if they are missing. This host must have the primary.
-pub(super) fn create_database(host: &Host, version: u16) -> Result<()> {
+pub(crate) fn create_database(host: &Host, version: u16) -> Result<()> {
     let run = |statements: &[&str]| {
         let mut command = Command::new("setpriv");
         command.args([

@@ -1,4 +1,4 @@
-//! Admits hosts to the cluster, and takes them out.
+//! Admits hosts to desk's replicated database, and takes them out.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,12 +9,11 @@ use mesh_host::diagnosis::facts::ReplicationStatus;
 use meshctl_client::table::Printer;
 use serde_json::{Value, json};
 
-use super::PORTS;
-use super::cluster::{Cluster, EtcdMember};
-use super::configs::{client_rules, peer_url};
-use super::status::{self, Status};
-use crate::config::{Host, Layout, Replication, Role, Settings};
-use crate::hosts::inventory::Inventory;
+use super::inventory::Inventory;
+use crate::config::{Host, Layout, Port, Replication, Role, Settings};
+use crate::up::database::cluster::{Cluster, EtcdMember};
+use crate::up::database::configs::{client_rules, peer_url};
+use crate::up::database::status::{self, Status};
 use crate::up::storage::DeskConfig;
 
 /// etcd refuses a change until it has been connected to its members for five seconds.
@@ -40,7 +39,7 @@ pub(crate) async fn admit(
     };
     new.replication = Some(replication);
     new.roles.insert(Role::Desk);
-    new.ports.extend(own.settings.ports.iter().filter(|(port, _)| PORTS.contains(port)));
+    new.ports.extend(own.settings.ports.iter().filter(|(port, _)| Port::DATABASE.contains(port)));
     if new.roles.contains(&Role::Signer) && own.settings.backup.is_some() {
         new.backup = Some(crate::up::backups::on_host(&own.layout));
     }
@@ -140,7 +139,7 @@ pub(crate) async fn remove(own: Option<Host>, id: &str, address: Option<&str>) -
     store_client_rules(&cluster).await.map(|()| gone.is_some())
 }
 
-pub(super) fn check_residency(layout: &Layout, id: &str, region: &str) -> Result<()> {
+pub(crate) fn check_residency(layout: &Layout, id: &str, region: &str) -> Result<()> {
     let regions = DeskConfig::load(layout)?.residency.regions;
     ensure!(
         regions.is_empty() || regions.iter().any(|it| it == region),

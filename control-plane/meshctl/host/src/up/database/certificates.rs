@@ -15,18 +15,15 @@ use rcgen::{
 use serde::{Deserialize, Serialize};
 
 use super::{CONFIG_DIR, USER, config_file};
-use crate::config::{Host, Layout, Role};
+use crate::config::{DATABASE_CA, DATABASE_CERT, Host, Layout, Role};
 
-pub(super) const CA: &str = "ca.pem";
+pub(crate) const CA: &str = "ca.pem";
 /// The issuers that PostgreSQL trusts. Only it knows desk's, so that desk cannot administer Patroni or etcd.
-pub(super) const CLIENT_CAS: &str = "client-cas.pem";
+pub(crate) const CLIENT_CAS: &str = "client-cas.pem";
 const CA_KEY: &str = "ca.key";
 /// The key and certificate of this host's PostgreSQL, Patroni and etcd.
-pub(super) const HOST: &str = "host.pem";
-pub(super) const HOST_NAME: &str = "database";
-/// In desk's directory.
-pub(crate) const DESK: &str = "database.pem";
-pub(crate) const DESK_CA: &str = "database-ca.pem";
+pub(crate) const HOST: &str = "host.pem";
+pub(crate) const HOST_NAME: &str = "database";
 const VALIDITY: Duration = Duration::from_hours(10 * 365 * 24);
 const BACKDATE: Duration = Duration::from_hours(1);
 
@@ -64,7 +61,7 @@ fn write(layout: &Layout, name: &str, text: &str, mode: u32) -> Result<()> {
 }
 
 /// Creates the CA, unless an earlier run has.
-pub(super) fn create_ca(layout: &Layout) -> Result<()> {
+pub(crate) fn create_ca(layout: &Layout) -> Result<()> {
     if config_file(CA).exists() && config_file(CA_KEY).exists() {
         return Ok(());
     }
@@ -117,8 +114,8 @@ impl Keys {
         std::fs::rename(config_file(&new), config_file(HOST))?;
         mesh_host::durable::sync_name(&config_file(HOST))?;
         let home = layout.home(Role::Desk);
-        layout.write(Some(Role::Desk), &home.join(DESK_CA), &self.ca, 0o644)?;
-        layout.write(Some(Role::Desk), &home.join(DESK), &self.desk, 0o600)?;
+        layout.write(Some(Role::Desk), &home.join(DATABASE_CA), &self.ca, 0o644)?;
+        layout.write(Some(Role::Desk), &home.join(DATABASE_CERT), &self.desk, 0o600)?;
         super::services::reload()
     }
 }

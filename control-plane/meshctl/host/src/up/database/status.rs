@@ -16,7 +16,7 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Role {
+pub(crate) enum Role {
     Active,
     Synchronous,
     Standby,
@@ -25,15 +25,15 @@ pub(super) enum Role {
 }
 
 #[derive(Serialize)]
-pub(super) struct Member {
-    pub(super) id: String,
-    pub(super) role: Role,
+pub(crate) struct Member {
+    pub(crate) id: String,
+    pub(crate) role: Role,
     timeline: Option<u64>,
 }
 
 #[derive(Default, Serialize)]
-pub(super) struct Status {
-    pub(super) hosts: Vec<Member>,
+pub(crate) struct Status {
+    pub(crate) hosts: Vec<Member>,
     etcd_leader: Option<String>,
 }
 
@@ -70,7 +70,7 @@ impl Role {
 }
 
 impl Status {
-    pub(super) async fn fetch(cluster: &Cluster<'_>) -> Result<Self> {
+    pub(crate) async fn fetch(cluster: &Cluster<'_>) -> Result<Self> {
         let members = cluster.patroni_members().await?;
         let streams = match members.iter().find(|member| member.role == "leader") {
             Some(primary) => cluster.streams(primary).await.ok(),
@@ -96,21 +96,21 @@ impl Status {
         Ok(Self { hosts, etcd_leader: leader.map(|it| it.name) })
     }
 
-    pub(super) fn find(&self, role: Role) -> Option<&str> {
+    pub(crate) fn find(&self, role: Role) -> Option<&str> {
         self.hosts.iter().find(|host| host.role == role).map(|host| host.id.as_str())
     }
 
-    pub(super) fn role_of(&self, id: &str) -> Option<Role> {
+    pub(crate) fn role_of(&self, id: &str) -> Option<Role> {
         self.hosts.iter().find(|host| host.id == id).map(|host| host.role)
     }
 
     /// Returns whether the cluster would survive the loss of any host.
-    pub(super) fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         let ready = self.hosts.iter().filter(|it| !matches!(it.role, Role::Copying | Role::Down));
         ready.count() >= ReplicationStatus::HOSTS && self.find(Role::Synchronous).is_some()
     }
 
-    pub(super) fn table(&self) -> String {
+    pub(crate) fn table(&self) -> String {
         let row = |Member { id, role, .. }: &Member| {
             let name = json!(role).as_str().unwrap_or_default().to_owned();
             vec![or_dash(id), name, role.describe().to_owned()]
@@ -120,7 +120,7 @@ impl Status {
 }
 
 /// Returns the last status if the time is over first.
-pub(super) async fn wait(
+pub(crate) async fn wait(
     cluster: &Cluster<'_>,
     timeout: Duration,
     is_done: impl Fn(&Status) -> bool,
@@ -145,7 +145,7 @@ pub async fn find_active(host: &Host) -> Option<String> {
     status.find(Role::Active).map(str::to_owned)
 }
 
-pub(super) async fn show(host: &Host, printer: &Printer) -> Result<()> {
+pub(crate) async fn show(host: &Host, printer: &Printer) -> Result<()> {
     let status = Status::fetch(&Cluster::new(host)?).await;
     let status = status.context("the database needs two of its three hosts")?;
     let verdict = match (status.find(Role::Active), status.find(Role::Synchronous)) {
@@ -159,12 +159,12 @@ pub(super) async fn show(host: &Host, printer: &Printer) -> Result<()> {
     printer.done(&json!(status), &format!("{}\n{verdict}", status.table()))
 }
 
-pub(super) async fn move_to(host: &Host, id: &str, printer: &Printer) -> Result<()> {
+pub(crate) async fn move_to(host: &Host, id: &str, printer: &Printer) -> Result<()> {
     switch_over(&Cluster::new(host)?, id, printer).await?;
     printer.done(&json!({ "active": id }), &format!("{id} serves the workspace"))
 }
 
-pub(super) async fn switch_over(cluster: &Cluster<'_>, id: &str, printer: &Printer) -> Result<()> {
+pub(crate) async fn switch_over(cluster: &Cluster<'_>, id: &str, printer: &Printer) -> Result<()> {
     let status = Status::fetch(cluster).await?;
     let see = "see `meshctl desk status`";
     let role =
