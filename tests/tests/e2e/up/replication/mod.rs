@@ -78,7 +78,8 @@ fn long_browsers_find_a_living_host_and_an_isolated_primary_rejoins() {
         site.replicate().await?;
         browsers::pages_outlast_the_first_address(site).await?;
         failover::an_isolated_primary_acknowledges_nothing(site).await?;
-        operation::a_standby_that_is_far_behind_is_copied_anew(site).await
+        operation::a_standby_that_is_far_behind_is_copied_anew(site).await?;
+        failover::lose(site, site.status()?.server("synchronous")?).await
     });
 }
 
@@ -90,6 +91,7 @@ fn long_hosts_are_upgraded_replaced_and_restored() {
         operation::an_upgrade_causes_no_promotion(site).await?;
         let backup = replacement::back_up_and_erase(site).await?;
         replacement::replace_a_host_and_lose_another(site).await?;
+        replacement::the_last_host_serves_alone(site)?;
         replacement::a_restore_repeats_the_erasure(site, &backup).await
     });
 }
