@@ -31,7 +31,7 @@ pub(super) async fn run(desk: Arc<Desk>) -> Result<()> {
     serve_requests(&desk, listener, router).await
 }
 
-/// Also ends when the settings have changed or another host has the primary. The unit then starts it again.
+/// Also ends when the settings have changed or the primary has moved. The unit then starts it again.
 pub(super) async fn run_replicated(path: &Path, config: &Config) -> Result<()> {
     let opened = Arc::new(OnceLock::new());
     let activate = async {
@@ -64,7 +64,7 @@ pub(super) async fn run_replicated(path: &Path, config: &Config) -> Result<()> {
         tokio::select! {
             outcome = serve_requests(&desk, listener, router) => return outcome,
             () = settings::await_change(&desk) => {}
-            () = replication::await_demotion(&desk) => reason = "another host has the primary",
+            () = replication::await_demotion(&desk) => reason = "this host no longer has the primary",
         }
     }
     tracing::info!("desk restarts, because {reason}");

@@ -96,9 +96,15 @@ pub async fn await_promotion(desk: &Arc<Desk>) {
     }
 }
 
-/// Completes when another host has the primary.
+/// Completes when this host no longer has the primary.
+///
+/// A fenced server reopens for reading, with commits that no standby has received and that nobody must see.
 pub async fn await_demotion(desk: &Desk) {
-    while desk.store.is_own_server() {
+    let is_standby = async || {
+        let sql = "SELECT 1 WHERE pg_is_in_recovery()";
+        desk.store.exists(sql, args![]).await.unwrap_or(false)
+    };
+    while desk.store.is_own_server() && !is_standby().await {
         tokio::time::sleep(PROBE_INTERVAL).await;
     }
 }

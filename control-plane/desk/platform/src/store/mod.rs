@@ -116,6 +116,7 @@ pub struct Db {
     changes: Arc<Changes>,
     signing_key: SigningKey,
     changed: BTreeSet<Change>,
+    has_written: bool,
     after_commit: Vec<Box<dyn FnOnce() + Send + Sync>>,
 }
 
@@ -174,7 +175,10 @@ impl Db {
 
     /// Returns the number of changed rows.
     pub async fn run(&mut self, sql: &str, args: Vec<Cell>) -> Result<u64> {
-        Ok(self.execute(sql, args, false).await?.changed)
+        let changed = self.execute(sql, args, false).await?.changed;
+        // PostgreSQL also counts the rows of a SELECT, such as that of a lock.
+        self.has_written |= changed > 0 && !sql.starts_with("SELECT");
+        Ok(changed)
     }
 
     /// Reads rows into structs by column name, into tuples by position, or into single values.
@@ -284,12 +288,12 @@ impl Db {
         Ok(self.run(sql, args![id, value]).await? > 0)
     }
 
-    /// Commits a transaction that has found its work done by an earlier request.
+    /// Commits a transaction that may have found its work done by an earlier request.
     ///
     /// That one's commit is visible without having reached a synchronous standby if its wait was cut short, as when a
     /// primary is fenced. Only a transaction that writes waits for the standby, which then has all earlier ones too.
     pub async fn confirm_earlier(mut self) -> Result<()> {
-        if self.is_postgres() {
+        if self.is_postgres() && !self.has_written {
             let id = format!("confirmation/{}", crate::new_id());
             self.run("INSERT INTO meta (id, value) VALUES ($1, '')", args![&id]).await?;
             self.run("DELETE FROM meta WHERE id = $1", args![id]).await?;

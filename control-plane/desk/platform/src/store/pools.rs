@@ -202,6 +202,7 @@ impl Store {
             changes: self.changes.clone(),
             signing_key: self.signing_key.clone(),
             changed: BTreeSet::new(),
+            has_written: false,
             after_commit: Vec::new(),
         })
     }

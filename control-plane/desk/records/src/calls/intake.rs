@@ -164,7 +164,7 @@ async fn store(desk: &Desk, event: &Event, pop: Option<&str>) -> Result<bool> {
     }
     call_id.into_iter().for_each(|call| db.mark_changed(&CallId::from(call)));
     contact.iter().for_each(|contact| db.mark_changed(contact));
-    db.commit().await.map(|()| true)
+    db.confirm_earlier().await.map(|()| true)
 }
 
 async fn store_report(

@@ -17,6 +17,8 @@ use crate::up::{log_in, set_password};
 
 const LIMIT: Duration = Duration::from_mins(1);
 const TIMEOUT: Duration = Duration::from_secs(150);
+const THREAD: &str = "document.querySelector('.thread').innerText";
+const COLLEAGUE: &str = "colleague@example.com";
 const QUESTION: &str = "Parcel: where is it?";
 const CUSTOMER_DRAFT: &str = "Parcel: it is urgent.";
 const AGENT_DRAFT: &str = "Parcel: it leaves today.";
@@ -31,8 +33,7 @@ async fn await_true(page: &Page, expression: &str) -> Result<()> {
 
 /// Returns the widget and the page of a colleague, each with a draft in the same chat.
 async fn begin_chat(site: &mut Site, browser: &Browser) -> Result<[Page; 2]> {
-    let email = "colleague@example.com";
-    let user = json!({ "email": email, "name": "Colleague", "rights": { "roles": ["agent"] } });
+    let user = json!({ "email": COLLEAGUE, "name": "Colleague", "rights": { "roles": ["agent"] } });
     let user = site.api.post("/v1/users", &user)?;
     let widget = console::open_private(browser).await?;
     widget.navigate(&format!("https://{NAME}/chat/web/preview")).await?;
@@ -46,7 +47,7 @@ async fn begin_chat(site: &mut Site, browser: &Browser) -> Result<[Page; 2]> {
     type_into(&widget, "footer textarea", CUSTOMER_DRAFT).await?;
 
     let colleague = console::open_private(browser).await?;
-    colleague.navigate(&site.link(email)?).await?;
+    colleague.navigate(&site.link(COLLEAGUE)?).await?;
     console::finish_login(&colleague).await?;
     set_password(&colleague).await?;
     console::go(&colleague, "/").await?;
@@ -71,13 +72,16 @@ async fn send_from_widget(widget: &Page) -> Result<()> {
     widget_shows(widget, CUSTOMER_DRAFT).await
 }
 
+async fn await_customer(page: &Page) -> Result<()> {
+    await_true(page, &format!("{THREAD}.includes({CUSTOMER_DRAFT:?})")).await
+}
+
 async fn send_from_workspace(page: &Page) -> Result<()> {
     let draft = "document.querySelector('.composer textarea').value";
-    let thread = "document.querySelector('.thread').innerText";
-    await_true(page, &format!("{thread}.includes({CUSTOMER_DRAFT:?})")).await?;
+    await_customer(page).await?;
     ensure!(page.eval::<String>(draft).await? == AGENT_DRAFT, "the draft is lost");
     click(page, "Send").await?;
-    await_true(page, &format!("!{draft} && {thread}.includes({AGENT_DRAFT:?})")).await
+    await_true(page, &format!("!{draft} && {THREAD}.includes({AGENT_DRAFT:?})")).await
 }
 
 /// Reloads once, and waits until the new document has an element.
@@ -105,7 +109,10 @@ pub(super) async fn pages_outlast_the_first_address(site: &mut Site) -> Result<(
     let agent = log_in(&chromium, &site.link("you@example.com")?).await?;
     let [widget, colleague] = begin_chat(site, &chromium).await?;
     let firefox = site.cloud.browser_with(Engine::Firefox).await?;
-    let preview = firefox.open(&format!("https://{NAME}/chat/web/preview")).await?;
+    let watcher = firefox.open(&(site.link(COLLEAGUE)? + "&no-password")).await?;
+    console::finish_login(&watcher).await?;
+    console::go(&watcher, "/").await?;
+    open_row(&watcher, QUESTION).await?;
 
     let lost_at = Instant::now();
     site.cloud.power_off(1)?;
@@ -113,17 +120,19 @@ pub(super) async fn pages_outlast_the_first_address(site: &mut Site) -> Result<(
         time(lost_at, send_from_widget(&widget)),
         time(lost_at, send_from_workspace(&colleague)),
         time(lost_at, reload_and_answer(site, &agent)),
-        time(lost_at, reload(&preview, "#voxmesh-chat")),
+        time(lost_at, await_customer(&watcher)),
     );
-    println!("measured: Firefox reloads a page: {:.1?}", in_firefox.map_err(|why| why.to_string()));
     [
         in_workspace.and_then(|time| measured("the open workspace sends its draft", time, LIMIT)),
         in_widget
             .and_then(|time| measured("the widget sends its draft and gets a reply", time, LIMIT)),
+        in_firefox.map(|time| println!("measured: Firefox shows the next message: {time:.1?}")),
         until_call.and_then(|time| measured("a reloaded page takes a call", time, LIMIT)),
     ]
     .into_iter()
     .collect::<Result<()>>()?;
+    let reloaded = time(Instant::now(), reload(&watcher, "nav")).await?;
+    println!("measured: Firefox then reloads the workspace in {reloaded:.1?}");
     site.carrier().hang_up_all();
     let stored = find_messages(&mut site.api, "Parcel")?;
     ensure!(stored.len() == 3, "{stored:?}");

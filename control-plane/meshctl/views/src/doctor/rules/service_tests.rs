@@ -125,7 +125,8 @@ fn a_replicated_database_names_the_host_that_could_not_take_over() {
             standbys.iter().map(|(host, is)| json!({ "host": host, "is_synchronous": is }));
         let standbys = Vec::from_iter(standbys);
         let status = json!({ "active": "fra1", "standbys": standbys, "problems": found });
-        let host = json!({ "proxy": proxy(60, None), "status": { "status": { "replication": status } } });
+        let host =
+            json!({ "proxy": proxy(60, None), "status": { "status": { "replication": status } } });
         problems([host.clone(), host])
     };
     let both = [("iad1", true), ("sin1", false)];
