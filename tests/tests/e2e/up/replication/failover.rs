@@ -81,6 +81,8 @@ pub(super) async fn an_isolated_primary_acknowledges_nothing(site: &mut Site) ->
         ensure!(outcome.is_err(), "the isolated primary has acknowledged {body}");
         sleep(Duration::from_millis(500)).await;
     }
+    let stale = site.api.at(&[primary]).send("GET /v1/conversations", b"");
+    ensure!(stale.is_err(), "the isolated host still serves its outdated copy");
     let pause = writer.await_write(began).await?;
     measured("messages are taken again without the isolated primary", pause, PAUSE_LIMIT)?;
 
