@@ -15,14 +15,24 @@ mod site;
 mod writer;
 
 use anyhow::Result;
+use tests::container::Debian;
 
 use self::site::Site;
 use crate::machine::run_apart;
 
 /// Runs a scenario on a first host that `up` has set up with these further flags.
 fn run(test: &str, flags: &str, scenario: impl AsyncFnOnce(&mut Site) -> Result<()>) {
+    run_on(Debian::default(), test, flags, scenario);
+}
+
+fn run_on(
+    debian: Debian,
+    test: &str,
+    flags: &str,
+    scenario: impl AsyncFnOnce(&mut Site) -> Result<()>,
+) {
     run_apart(&format!("up::replication::{test}"), async {
-        let mut site = Site::new(flags).await?;
+        let mut site = Site::new(debian, flags).await?;
         scenario(&mut site).await.inspect_err(|_| site.print_journals())
     });
 }
@@ -84,8 +94,9 @@ fn long_browsers_find_a_living_host_and_an_isolated_primary_rejoins() {
 }
 
 #[test]
-fn long_hosts_are_upgraded_replaced_and_restored() {
-    run("long_hosts_are_upgraded_replaced_and_restored", OWN_NAME, async |site| {
+fn long_hosts_are_upgraded_replaced_and_restored_on_debian_13() {
+    let name = "long_hosts_are_upgraded_replaced_and_restored_on_debian_13";
+    run_on(Debian::Trixie, name, OWN_NAME, async |site| {
         site.grow().await?;
         conversion::it_works_without_ssh(site).await?;
         operation::an_upgrade_causes_no_promotion(site).await?;

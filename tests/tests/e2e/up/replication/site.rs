@@ -8,6 +8,7 @@ use pop_media::codec::Codec;
 use serde::Deserialize;
 use serde_json::json;
 use tests::cloud::{CARRIER, Cloud};
+use tests::container::Debian;
 use tests::desk::CHAT_SECRET;
 
 use super::client::Client;
@@ -92,8 +93,8 @@ pub(super) fn measured(what: &str, time: Duration, limit: Duration) -> Result<()
 
 impl Site {
     /// Sets up the first host with a carrier and the chat `web`.
-    pub(super) async fn new(flags: &str) -> Result<Self> {
-        let mut cloud = Cloud::new().await?;
+    pub(super) async fn new(debian: Debian, flags: &str) -> Result<Self> {
+        let mut cloud = Cloud::with(debian, Duration::from_hours(90 * 24)).await?;
         cloud.set_round_trip(ROUND_TRIP)?;
         start_first_host(&mut cloud, &format!("--backup-to /srv/backups {flags}"))?;
         admit_cluster(&cloud, 1)?;
