@@ -74,6 +74,13 @@ echo '{"pebble": {"listenAddress": "198.51.100.1:14000", "managementListenAddres
   "certificateValidityPeriod": LIFETIME}}' > pebble.json
 chmod 755 . ssh"#;
 
+const VISITOR: &str = "test ! -e /run/netns/visitor || exit 0
+ip netns add visitor
+ip link add visitor up type veth peer name eth0 netns visitor
+ip address add 192.0.2.1/24 dev visitor
+ip netns exec visitor sh -ec 'sysctl -qw net.ipv6.conf.eth0.disable_ipv6=1; ip link set lo up; ip link set eth0 up
+  ip address add 192.0.2.2/24 dev eth0; ip route add default via 192.0.2.1'";
+
 /// The internet and its servers, which are gone when it is dropped.
 #[derive(Debug)]
 pub struct Cloud {
@@ -224,15 +231,27 @@ impl Cloud {
 
     /// Starts a Chromium that trusts pebble's certificates.
     pub async fn browser(&self) -> Result<Browser> {
-        self.browser_with(Engine::Chromium).await
+        self.start_browser(Engine::Chromium, None).await
     }
 
-    pub async fn browser_with(&self, engine: Engine) -> Result<Browser> {
+    /// Starts a browser on a machine of its own. Beside the servers' interfaces, it would notice each power failure as a
+    /// change of its network.
+    pub async fn remote_browser(&self, engine: Engine) -> Result<Browser> {
+        self.run(VISITOR)?;
+        self.start_browser(engine, Some("visitor")).await
+    }
+
+    async fn start_browser(&self, engine: Engine, namespace: Option<&str>) -> Result<Browser> {
         let issuer = self.dir().join("issuer.pem");
         let certificates = &[issuer.as_path()];
-        BrowserOptions { certificates, resolves_names: true, ..BrowserOptions::new(engine) }
-            .start(self.dir())
-            .await
+        BrowserOptions {
+            certificates,
+            namespace,
+            resolves_names: true,
+            ..BrowserOptions::new(engine)
+        }
+        .start(self.dir())
+        .await
     }
 }
 

@@ -240,7 +240,7 @@ fn the_widget_recovers_from_silence_and_keeps_its_draft() {
 }
 
 #[test]
-fn a_second_reload_completes_despite_silence_and_a_missing_file() {
+fn a_reload_completes_despite_silence_and_a_missing_file() {
     run(async {
         let setup = Setup::start().await?;
         let forwarder = &setup.forwarder;
@@ -250,9 +250,6 @@ fn a_second_reload_completes_despite_silence_and_a_missing_file() {
         page.run("globalThis.isOld = true").await?;
 
         forwarder.faults().generation += 1;
-        // It waits on a dead connection, and Chromium lets no script replace a user's navigation.
-        page.command("Page.reload", json!({})).await?;
-        forwarder.await_heartbeat().await?;
         forwarder.faults().refusals.push("GET /desk.js");
         page.command("Page.reload", json!({})).await?;
         let is_refused = async || Ok(forwarder.faults().refusals.is_empty().then_some(()));

@@ -165,6 +165,8 @@ export function followChanges() {
   requestListeners.add(() => (timer ??= setTimeout(update, SETTLE_MS)));
   me.listeners.add(noteRequest);
   document.addEventListener("visibilitychange", handleVisibility);
+  // A reload would wait on a dead connection, which no script can abort. So the probes take the idle ones first.
+  addEventListener("beforeunload", () => void replaceDeadConnections("same-origin"));
   setInterval(update, SLOW);
   handleVisibility();
 }

@@ -42,10 +42,12 @@ async fn find_stall(cluster: &Cluster<'_>) -> Option<Option<u64>> {
     let primary = members.iter().find(|it| it.role == "leader" && it.state == "running")?;
     let streams = cluster.streams(primary).await.ok()?;
     let following = Vec::from_iter(streams.iter().filter(|it| it.state == "streaming"));
-    // If the other standby cannot follow either, the fault is the primary's, and both copies must stay.
-    let is_alone = !following.is_empty() && following.iter().all(|it| it.application_name != *id);
+    // If no standby follows, the fault may be the primary's, so only one of them gives up its copy.
+    let first = members.iter().filter(|it| it.role != "leader").map(|it| &it.name).min();
+    let is_due = following.iter().all(|it| it.application_name != *id)
+        && (!following.is_empty() || first == Some(id));
     let server = SocketAddr::new(primary.host?, cluster.host.port(Port::Postgres));
-    if !is_alone || !crate::probe::accepts(&server.to_string()).await {
+    if !is_due || !crate::probe::accepts(&server.to_string()).await {
         return None;
     }
     // A server that is not consistent yet has no position.

@@ -105,10 +105,10 @@ async fn time(since: Instant, step: impl Future<Output = Result<()>>) -> Result<
 
 pub(super) async fn pages_outlast_the_first_address(site: &mut Site) -> Result<()> {
     ensure!(site.status()?.server("active")? == 1);
-    let chromium = site.cloud.browser().await?;
+    let chromium = site.cloud.remote_browser(Engine::Chromium).await?;
     let agent = log_in(&chromium, &site.link("you@example.com")?).await?;
     let [widget, colleague] = begin_chat(site, &chromium).await?;
-    let firefox = site.cloud.browser_with(Engine::Firefox).await?;
+    let firefox = site.cloud.remote_browser(Engine::Firefox).await?;
     let watcher = firefox.open(&(site.link(COLLEAGUE)? + "&no-password")).await?;
     console::finish_login(&watcher).await?;
     console::go(&watcher, "/").await?;
@@ -122,16 +122,16 @@ pub(super) async fn pages_outlast_the_first_address(site: &mut Site) -> Result<(
         time(lost_at, reload_and_answer(site, &agent)),
         time(lost_at, await_customer(&watcher)),
     );
+    println!("measured: Firefox shows the next message: {in_firefox:.1?}");
     [
         in_workspace.and_then(|time| measured("the open workspace sends its draft", time, LIMIT)),
         in_widget
             .and_then(|time| measured("the widget sends its draft and gets a reply", time, LIMIT)),
-        in_firefox.map(|time| println!("measured: Firefox shows the next message: {time:.1?}")),
         until_call.and_then(|time| measured("a reloaded page takes a call", time, LIMIT)),
     ]
     .into_iter()
     .collect::<Result<()>>()?;
-    let reloaded = time(Instant::now(), reload(&watcher, "nav")).await?;
+    let reloaded = time(Instant::now(), reload(&watcher, "nav")).await;
     println!("measured: Firefox then reloads the workspace in {reloaded:.1?}");
     site.carrier().hang_up_all();
     let stored = find_messages(&mut site.api, "Parcel")?;

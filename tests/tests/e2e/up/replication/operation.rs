@@ -70,7 +70,10 @@ pub(super) async fn a_standby_that_is_far_behind_is_copied_anew(site: &mut Site)
     )?;
     until(|| site.cloud.on(active, &format!("{PSQL} -Atc 'SHOW wal_keep_size' | grep -x 16MB")))
         .await?;
-    let switch = format!("{PSQL} -c 'SELECT pg_switch_wal()' -c CHECKPOINT");
+    // The commit waits for the synchronous standby, which must keep up.
+    let switch = format!(
+        "{PSQL} -c 'SELECT pg_switch_wal()' -c 'CREATE TEMPORARY TABLE t ()' -c CHECKPOINT"
+    );
     site.cloud.on(active, &format!("for n in $(seq 8); do {switch}; done"))?;
     let writer = Writer::start(&site.api, "new-copy").await?;
     writer.finish(&mut site.api)?;
