@@ -13,7 +13,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{HeaderMap, StatusCode};
 use hyper_util::rt::TokioIo;
-use mesh_storage::http::Proxy;
+use mesh_storage::http::{Proxy, dial};
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -26,8 +26,6 @@ use super::Access;
 use super::prompts::FILE_BYTES_MAX;
 use super::unresponsive::Unresponsive;
 
-/// An address gets this long if there is another to try.
-const ADDRESS_TIMEOUT: Duration = Duration::from_secs(3);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const IDLE_MAX: usize = 256;
 /// Less than the five seconds after which Node and Uvicorn close a connection.
@@ -278,30 +276,24 @@ impl Client {
         let proxy = Proxy::from_env().filter(|proxy| secure && proxy.applies_to(host));
         let found =
             tokio::net::lookup_host((host, url.port_or_known_default().unwrap_or(80))).await;
-        let mut failure = None;
-        let mut addresses = found.map_err(unreachable)?.collect::<VecDeque<_>>();
-        self.unresponsive().sort(addresses.make_contiguous(), Instant::now());
-        while let Some(address) = addresses.pop_front() {
-            if let Some(Err(fault)) = access.map(|access| access.check_address(url, address.ip())) {
-                failure.get_or_insert(fault);
-                continue;
-            }
-            let limit = if addresses.is_empty() { Duration::MAX } else { ADDRESS_TIMEOUT };
-            // A name may stand for loopback, which at the proxy is another host.
-            let proxy = proxy.as_ref().filter(|proxy| proxy.applies_to(&address.ip().to_string()));
-            let awaited = self.await_address(address);
-            let io: Box<dyn Io> = match dial(address, proxy, limit).await {
-                Ok(stream) if secure => self.secure(host, stream).await?,
-                Ok(stream) => Box::new(stream),
-                Err(error) => {
-                    failure = Some(unreachable(error));
-                    continue;
-                }
-            };
-            awaited.finish();
-            return Ok((io, address));
+        let mut refusal = None;
+        let mut addresses = Vec::from_iter(found.map_err(unreachable)?);
+        addresses.retain(|address| {
+            let judged = access.map_or(Ok(()), |access| access.check_address(url, address.ip()));
+            judged.map_err(|fault| _ = refusal.get_or_insert(fault)).is_ok()
+        });
+        if addresses.is_empty() {
+            return Err(refusal.unwrap_or_else(|| unreachable("the host name has no address")));
         }
-        Err(failure.unwrap_or_else(|| unreachable("the host name has no address")))
+        self.unresponsive().sort(&mut addresses, Instant::now());
+        let (stream, address) = dial(&addresses, proxy.as_ref()).await.map_err(unreachable)?;
+        stream.set_nodelay(true).map_err(unreachable)?;
+        let socket = socket2::SockRef::from(&stream);
+        socket.set_tcp_notsent_lowat(UNSENT_BYTES_MAX).map_err(unreachable)?;
+        let awaited = self.await_address(address);
+        let io = if secure { self.secure(host, stream).await? } else { Box::new(stream) };
+        awaited.finish();
+        Ok((io, address))
     }
 
     async fn secure(&self, host: &str, stream: TcpStream) -> Result<Box<dyn Io>, Fault> {
@@ -314,22 +306,4 @@ impl Client {
         let name = ServerName::try_from(host.to_owned()).map_err(unreachable)?;
         Ok(Box::new(tls.connect(name, stream).await.map_err(unreachable)?))
     }
-}
-
-/// A proxy is given the address and not the name, which it might resolve to one that is out of reach.
-async fn dial(
-    address: SocketAddr,
-    proxy: Option<&Proxy>,
-    limit: Duration,
-) -> std::io::Result<TcpStream> {
-    let connect = async {
-        match proxy {
-            Some(proxy) => proxy.tunnel(&address.to_string()).await,
-            None => TcpStream::connect(address).await,
-        }
-    };
-    let stream = timeout(limit, connect).await??;
-    stream.set_nodelay(true)?;
-    socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
-    Ok(stream)
 }

@@ -2,6 +2,7 @@
 //! and no request has a time limit as long as its bytes move.
 
 pub mod answer;
+mod dial;
 pub mod multipart;
 mod progress;
 mod proxy;
@@ -24,10 +25,10 @@ use object_store::client::{
 };
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::codegen::{BoxFuture, Service};
 
+pub use self::dial::dial;
 use self::progress::{Io, StallGuard};
 pub use self::proxy::Proxy;
 pub use self::reach::{Reach, is_block};
@@ -37,8 +38,6 @@ const IDLE_MAX: usize = 64;
 /// The kernel takes no more than this ahead of the link. With megabytes there, the end of a slow
 /// upload would look like silence.
 const UNSENT_BYTES_MAX: u32 = 64 * 1024;
-/// For a proxy to connect to an address that is not the last of its host.
-const ADDRESS_TIMEOUT: Duration = Duration::from_secs(2);
 const DEBIAN_CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// Makes clients and their connections.
@@ -159,24 +158,6 @@ pub async fn resolve_within(
     Ok(allowed)
 }
 
-/// Gives the proxy addresses and not the name, which it might resolve to one that is out of reach.
-async fn tunnel_to_any(proxy: &Proxy, addresses: &[SocketAddr]) -> std::io::Result<TcpStream> {
-    let dial = |address: SocketAddr| async move {
-        // A name may stand for loopback, which at the proxy is another host.
-        match proxy.applies_to(&address.ip().to_string()) {
-            true => proxy.tunnel(&address.to_string()).await,
-            false => TcpStream::connect(address).await,
-        }
-    };
-    let (last, others) = addresses.split_last().ok_or(std::io::ErrorKind::AddrNotAvailable)?;
-    for address in others {
-        if let Ok(Ok(stream)) = tokio::time::timeout(ADDRESS_TIMEOUT, dial(*address)).await {
-            return Ok(stream);
-        }
-    }
-    dial(*last).await
-}
-
 async fn connect(
     uri: &Uri,
     proxy: Option<Proxy>,
@@ -191,12 +172,14 @@ async fn connect(
         None => None,
     };
     let stream = match (proxy.filter(|proxy| secure && proxy.applies_to(&host)), allowed) {
-        (Some(proxy), Some(allowed)) => tunnel_to_any(&proxy, &allowed).await?,
         (Some(proxy), None) => {
             proxy.tunnel(&format!("{}:{port}", uri.host().unwrap_or_default())).await?
         }
-        (None, Some(allowed)) => TcpStream::connect(&*allowed).await?,
-        (None, None) => TcpStream::connect((host.as_str(), port)).await?,
+        (proxy, Some(allowed)) => dial(&allowed, proxy.as_ref()).await?.0,
+        (None, None) => {
+            let addresses = Vec::from_iter(tokio::net::lookup_host((host.as_str(), port)).await?);
+            dial(&addresses, None).await?.0
+        }
     };
     stream.set_nodelay(true)?;
     socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
@@ -241,7 +224,7 @@ pub fn tls() -> std::io::Result<ClientConfig> {
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-    use tokio::net::TcpSocket;
+    use tokio::net::{TcpSocket, TcpStream};
 
     use super::*;
 

@@ -86,7 +86,7 @@ impl Authenticator for XOAuth2 {
 
 async fn log_in(link: &Link<'_>, email: &Email) -> Result<Session> {
     let Server { host, addresses, is_tls } = Server::resolve(link, &email.imap).await?;
-    let mut stream = TcpStream::connect(&*addresses).await?;
+    let (mut stream, _) = mesh_storage::http::dial(&addresses, None).await?;
     stream.set_nodelay(true)?;
     if !is_tls {
         let mut plain = Client::new(stream);

@@ -228,9 +228,13 @@ impl Replicate {
 
     fn confirm(&self, hosts: &[&Entry]) -> Result<()> {
         let places = Vec::from_iter(hosts.iter().map(|it| format!("{} ({})", it.id, it.region)));
+        let calls = match self.host_name {
+            Some(_) => "--host-name restarts this host's POP, which can end its calls",
+            None => "calls and queues continue",
+        };
         let warning = format!(
             "Each of {} will hold all of the workspace's data and its keys. The workspace pauses while the data \
-             is copied; calls and queues continue.",
+             is copied; {calls}.",
             places.join(", ")
         );
         if self.yes {

@@ -122,7 +122,7 @@ pub(super) async fn pages_outlast_the_first_address(site: &mut Site) -> Result<(
         time(lost_at, reload_and_answer(site, &agent)),
         time(lost_at, await_customer(&watcher)),
     );
-    println!("measured: Firefox shows the next message: {in_firefox:.1?}");
+    println!("measured: Firefox shows the next message: {:.1?}", in_firefox?);
     [
         in_workspace.and_then(|time| measured("the open workspace sends its draft", time, LIMIT)),
         in_widget
@@ -131,7 +131,7 @@ pub(super) async fn pages_outlast_the_first_address(site: &mut Site) -> Result<(
     ]
     .into_iter()
     .collect::<Result<()>>()?;
-    let reloaded = time(Instant::now(), reload(&watcher, "nav")).await;
+    let reloaded = time(Instant::now(), reload(&watcher, "nav")).await?;
     println!("measured: Firefox then reloads the workspace in {reloaded:.1?}");
     site.carrier().hang_up_all();
     let stored = find_messages(&mut site.api, "Parcel")?;

@@ -7,6 +7,7 @@ use tokio::time::sleep;
 
 use super::site::{Site, id_of, measured};
 use super::writer::{MESSAGES, Writer, customer, message};
+use crate::up::hosts::until;
 use crate::up::upgrades::all_hear;
 
 const PAUSE_LIMIT: Duration = Duration::from_secs(45);
@@ -44,6 +45,8 @@ pub(super) async fn lose(site: &mut Site, server: u8) -> Result<()> {
     let pause = writer.finish(&mut site.api)?.max(resumed);
     measured(&format!("messages are taken again without {what}"), pause, PAUSE_LIMIT)?;
     session.get("/v1/me")?;
+    // The name still has the lost host's address.
+    until(|| site.on_any("! meshctl doctor | grep desk_unreachable")).await?;
     all_hear(site.carrier(), 2).await?;
     site.carrier().hang_up_all();
     Ok(())

@@ -111,7 +111,11 @@ impl Status {
     }
 
     pub(crate) fn table(&self) -> String {
+        let has_primary = self.find(Role::Active).is_some();
         let row = |Member { id, role, .. }: &Member| {
+            if !has_primary {
+                return vec![or_dash(id), "-".into(), "unknown until there is a primary".into()];
+            }
             let name = json!(role).as_str().unwrap_or_default().to_owned();
             vec![or_dash(id), name, role.describe().to_owned()]
         };

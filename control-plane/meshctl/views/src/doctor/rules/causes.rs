@@ -129,7 +129,7 @@ fn add_effect(cause: &mut Finding, effect: &Finding) {
             cause.sentence = "The host is unreachable, with its POP and its control node.".into();
         }
         ("pop_lost", "desk_unreachable") => {
-            cause.fix += ". To bring desk back on another host: meshctl restore --only desk";
+            cause.fix += ". Unless desk is replicated, bring it back on another host: meshctl restore --only desk";
         }
         _ => {}
     }

@@ -9,8 +9,8 @@ use crate::doctor::gather::Facts;
 
 pub(super) fn unreachable(url: &str, app: &str) -> Finding {
     let fix = format!(
-        "On its host: systemctl start voxmesh-desk, then desk check. If that host is lost, run \
-         meshctl restore --only desk on another. If desk has moved, store {app} with the new URLs and \
+        "On its host: systemctl start voxmesh-desk, then desk check. If desk is replicated, see meshctl desk \
+         status. Otherwise, if its host is lost, run meshctl restore --only desk on another. If desk has moved, store {app} with the new URLs and \
          --events-url."
     );
     Finding::new("desk_unreachable", &format!("desk at {url} does not answer."), &fix)

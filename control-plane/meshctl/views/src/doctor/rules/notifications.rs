@@ -41,7 +41,8 @@ pub(super) fn note(facts: &Facts) -> Option<Finding> {
             "Nobody would be told of a problem, unless Prometheus watches this mesh.",
             "meshctl up --notify URL|EMAIL",
         ),
-        (1, 2..) => Finding::new(
+        // Whether a silent host would send is unknown.
+        (1, 2..) if silent == 0 => Finding::new(
             "notify_one_host",
             "Only one host sends notifications, so nobody would be told of its loss.",
             "Run `meshctl up` on each host with a control node.",

@@ -45,7 +45,8 @@ fn backup_hosts(facts: &Facts) -> Option<Finding> {
     let fix =
         "On a second host with desk and a control node: meshctl up --backup-to DIR|s3://BUCKET";
     let note = Finding::new("backup_schedule_one_host", sentence, fix);
-    (hosts.len() == 1 && instances > 1).then(|| about(note, hosts))?
+    let are_all_known = facts.pops.iter().all(|pop| pop.facts.is_some());
+    (hosts.len() == 1 && instances > 1 && are_all_known).then(|| about(note, hosts))?
 }
 
 fn workspace(facts: &Facts) -> Option<Finding> {
