@@ -68,9 +68,11 @@ fn bootstrap(replication: &Replication) -> Value {
     json!({
         "dcs": {
             // A standby takes over this many seconds after the primary was last seen.
-            "ttl": 20,
-            "loop_wait": 4,
-            "retry_timeout": 8,
+            "ttl": 26,
+            "loop_wait": 2,
+            // The primary steps down after this long without etcd. An outage of 3 s can cost 10 s: TCP backs off, and
+            // then etcd holds an election.
+            "retry_timeout": 12,
             "primary_start_timeout": 20,
             // Each commit waits for a standby, and only that one is promoted. Without any, commits wait.
             "synchronous_mode": true,
