@@ -11,15 +11,18 @@ use serde_json::json;
 
 use crate::clock::rfc3339;
 
-/// The record to bill: one for each call.
+/// A billable record. After a failure, several POPs may have one for a call.
 pub const CALL_ENDED: &str = "call.ended";
+/// The merged record of an answered call, which only one POP sends.
+pub const CALL_BILLED: &str = "call.billed";
 /// The record of the POP where a call left, or tried to.
 pub const CALL_EGRESS_ENDED: &str = "call.egress_ended";
 /// A cap was reached, a closed destination was called, or calling has changed suddenly.
 pub const FRAUD_ALARM: &str = "fraud.alarm";
 /// `[[outbox]] events` may name these.
-pub const KINDS: [&str; 14] = [
+pub const KINDS: [&str; 15] = [
     CALL_ENDED,
+    CALL_BILLED,
     CALL_EGRESS_ENDED,
     PROGRAM_STARTED,
     PROGRAM_FAILED,

@@ -31,7 +31,7 @@ pub use self::apps::concerns_apps;
 pub use self::check::{notes, problems};
 pub use self::config::Settings;
 pub(crate) use self::config::{OutboxFile, settings};
-pub use self::event::{CALL_EGRESS_ENDED, CALL_ENDED, Event, FRAUD_ALARM, KINDS};
+pub use self::event::{CALL_BILLED, CALL_EGRESS_ENDED, CALL_ENDED, Event, FRAUD_ALARM, KINDS};
 use self::spool::Spool;
 use crate::config::TlsFiles;
 use crate::telemetry as t;
