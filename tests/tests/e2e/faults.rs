@@ -10,7 +10,7 @@ use chaos::wait::eventually;
 use chaos::wan::Profile;
 use pop_media::codec::Codec;
 use proto::control::allocate_number_request::Which;
-use proto::control::{NumberState, ReadConsistency, Trunk};
+use proto::control::{NumberState, ReadConsistency, Transport, Trunk};
 use tests::peers::baresip::Phone;
 use tests::peers::sipp::{Outcome, Sipp};
 use tests::scene::{FRA, IAD, SOON, Scene};
@@ -177,6 +177,39 @@ fn a_ringing_phone_gets_no_second_call_and_its_caller_a_503_when_their_pops_die(
         );
         bert.closed(SOON).await
     });
+}
+
+#[test]
+fn both_phones_of_a_ringing_call_within_one_pop_are_told_when_it_dies() {
+    for tcp in [false, true] {
+        run(async {
+            let at_fra1 = |trunk: &mut Trunk| {
+                trunk.pop_ids = vec!["fra1".into()];
+                trunk.set_transport(if tcp { Transport::Tcp } else { Transport::Udp });
+            };
+            let mut scene = Scene::with(|_| {}, at_fra1).await?;
+            let dir = tempfile::tempdir()?;
+            let anna = Phone::new("anna", scene.carrier("fra1")?, 47_400);
+            let mut anna = Phone { number: FRA, tcp, ..anna }.start(dir.path()).await?;
+            let bert = Phone::new("bert", scene.carrier("iad1")?, 47_500);
+            let bert = Phone { number: IAD, answers: false, tcp, ..bert };
+            let mut bert = bert.start(dir.path()).await?;
+            anna.dial(&format!("sip:{IAD}@{}", scene.sip("fra1")?)).await?;
+            anna.event("CALL_RINGING", SOON).await?;
+            // Standbys learn of a call after 200 ms.
+            tokio::time::sleep(Duration::from_secs(1)).await;
+
+            let killed = std::time::Instant::now();
+            scene.mesh.kill(&Node::pop("fra1"))?;
+            anna.closed(SOON).await?;
+            bert.closed(SOON).await?;
+            let took = killed.elapsed();
+            println!("measured: both phones are told after {took:?}, with TCP: {tcp}");
+            assert!(took < Duration::from_millis(2_500), "{took:?}");
+            anna.logs("SIP/2.0 503", 0).await?;
+            bert.logs("CANCEL sip:", 0).await
+        });
+    }
 }
 
 #[test]

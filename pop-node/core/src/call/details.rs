@@ -39,7 +39,7 @@ impl Turn<'_> {
     /// Returns the CANCEL of our INVITE, if the other half is at a POP that could outlive this one.
     pub(super) fn prepare_cancel(&self, invite: ClientTx) -> Option<Box<PreparedSip>> {
         self.half.link.as_ref().and_then(Link::peer)?;
-        self.resources.prepare_cancel(invite).map(Box::new)
+        self.half.prepare_cancel(invite, self.resources).map(Box::new)
     }
 
     /// A trunk is judged only by INVITEs that were sent to it: a full POP is not its fault.

@@ -88,7 +88,7 @@ pub(crate) fn stray_answer(
     send_bye(dialog.request(Method::Bye), flow, &trunk, resources, now);
 }
 
-pub(super) fn send_bye(
+pub(crate) fn send_bye(
     bye: Request,
     flow: Flow,
     trunk: &TrunkId,

@@ -49,8 +49,7 @@ impl PhoneLeg {
     }
 
     pub(super) fn carry(&self) -> PhoneDevice {
-        let user = self.account.user().to_owned();
-        PhoneDevice { user, account: self.account.trunk.to_string(), device: self.device }
+        self.account.to_device(self.device)
     }
 
     pub(super) fn read(carried: PhoneDevice) -> Option<Box<Self>> {

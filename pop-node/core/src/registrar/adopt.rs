@@ -16,16 +16,6 @@ use crate::resources::phones::{Account, Aor, Binding, Origin};
 const GRACE: Duration = Duration::from_secs(120);
 
 impl Registrar<'_> {
-    /// Returns the home that would adopt the bindings of `holder`. Its partner comes first, because the phones' NATs
-    /// are open for their common address.
-    pub(super) fn standby<'a>(&self, homes: &'a [PopId], holder: &PopId) -> Option<&'a PopId> {
-        let view = &self.resources.view;
-        let others = homes.iter().filter(|home| *home != holder && !view.is_standby(home));
-        others
-            .filter(|home| !self.resources.is_out_of_reach(home))
-            .min_by_key(|home| view.pop(home).is_none_or(|pop| pop.partner != holder.as_str()))
-    }
-
     pub(super) fn adopt(&mut self, name: &Aor, account: &mut Account, homes: &[PopId]) {
         let is_genuine = |one: &&Binding| one.origin.is_none() && self.resources.is_usable(one);
         let genuine: Vec<u64> =
@@ -65,7 +55,7 @@ impl Registrar<'_> {
         let leads_there =
             |one: &Binding| one.device == copy.device && self.resources.is_usable(one);
         if account.bindings.iter().any(leads_there)
-            || *self.standby(homes, holder)? != self.resources.config.id
+            || *self.resources.standby_home(homes, holder)? != self.resources.config.id
         {
             return None;
         }

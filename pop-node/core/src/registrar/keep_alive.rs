@@ -46,7 +46,10 @@ impl Registrar<'_> {
 
     fn standby_address(&self, name: &TrunkId, phone: SocketAddr) -> Option<SocketAddr> {
         let homes = self.resources.homes(name);
-        let standby = self.resources.view.pop(self.standby(&homes, &self.resources.config.id)?)?;
+        let standby = self
+            .resources
+            .view
+            .pop(self.resources.standby_home(&homes, &self.resources.config.id)?)?;
         let read = |text: &String| text.strip_prefix("udp:")?.parse::<SocketAddr>().ok();
         standby.phone_addresses.iter().filter_map(read).find(|at| at.is_ipv4() == phone.is_ipv4())
     }

@@ -267,7 +267,7 @@ impl Registrar<'_> {
         let refusal = resources.closed().or(is_drained.then_some(Refusal::Cordoned))?;
         let mut homes = resources.homes(name);
         homes.retain(|home| !resources.view.is_cordoned(home));
-        self.standby(&homes, &resources.config.id).map(|_| refusal)
+        resources.standby_home(&homes, &resources.config.id).map(|_| refusal)
     }
 
     fn unbind(&mut self, name: &Aor, registration: &Registration, account: &mut Account) {

@@ -46,7 +46,10 @@ pub(crate) use login::AuthRequest;
 use pop_media::media::MediaCommand;
 use pop_sip::sip::digest::{Credentials, Nonces};
 use pop_sip::sip::{self, ClientTx, Endpoint, Flow, Request, Response, ServerTx, Text, Transport};
-pub(crate) use prepared::{CallerRefusal, Cancels, FENCING_TIMEOUT};
+pub(crate) use prepared::{
+    CANCEL_TIMEOUT, CallerRefusal, Cancels, FENCING_TIMEOUT, PREPARED_BYTES_MAX, confirms_cancel,
+    prepare_bye,
+};
 use proto::e164::E164;
 use proto::id::{CallId, PopId, TrunkId};
 use proto::time::Instant;
@@ -123,7 +126,7 @@ pub(crate) struct Resources {
     pub(crate) password_checks: password_checks::PasswordChecks,
 
     pub(crate) pending_byes: PendingByes,
-    refusals: prepared::PendingRefusals,
+    pub(crate) prepared: prepared::PendingMessages,
     pub(crate) counters: PopCounters,
     commands: VecDeque<PopCommand>,
     local_messages: VecDeque<LocalMessage>,
@@ -197,7 +200,7 @@ impl Resources {
             records: Records::new(config.timing.report_limit),
 
             pending_byes: PendingByes::new(),
-            refusals: <_>::default(),
+            prepared: <_>::default(),
             counters: PopCounters::default(),
             commands: VecDeque::new(),
             local_messages: VecDeque::new(),
@@ -276,15 +279,17 @@ impl Resources {
         query
     }
 
+    fn send_sip(&mut self, flow: Flow, bytes: Bytes) {
+        match phones::is_relayed(&flow) {
+            true => self.relay_to_phone(&flow, bytes),
+            false => self.commands.push_back(PopCommand::SendSip { flow, bytes }),
+        }
+    }
+
     /// Moves what the parts produced to the commands.
     pub(crate) fn collect(&mut self) {
         while let Some(transmit) = self.endpoint.poll_transmit() {
-            let flow: Flow = transmit.flow;
-            let bytes: Bytes = transmit.bytes;
-            match phones::is_relayed(&flow) {
-                true => self.relay_to_phone(&flow, bytes),
-                false => self.commands.push_back(PopCommand::SendSip { flow, bytes }),
-            }
+            self.send_sip(transmit.flow, transmit.bytes);
         }
         self.collect_fetches();
         self.send_registration_reports();

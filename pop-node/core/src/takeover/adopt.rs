@@ -95,6 +95,7 @@ impl Takeover<'_> {
         }
         self.inherit(now);
         self.take_back(now);
+        self.end_unguarded_legs(now);
         let lost = self.find_lost(now);
         self.take_due(lost, now);
         let guard = &mut self.guard;

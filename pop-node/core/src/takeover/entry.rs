@@ -60,7 +60,7 @@ impl<'a> Takeover<'a> {
         self.drain(now);
         self.review_ended(now);
         self.query_provisional(now);
-        self.guard.refusals_at = self.resources.send_refusals(now);
+        self.send_prepared(now);
         self.feed(now);
     }
 
@@ -119,6 +119,7 @@ impl<'a> Takeover<'a> {
             }
             (StreamEvent::Closed | StreamEvent::Failed, None) => {
                 self.guard.forget_incoming(stream);
+                self.guard.unguarded_legs.end_stream(&stream.peer, now);
             }
             (StreamEvent::Opened, _) => {}
         }
@@ -151,6 +152,7 @@ impl<'a> Takeover<'a> {
         let leaving = self.calls.iter().filter(|(key, _)| !retained.contains(key));
         let calls: Vec<(CallKey, bool)> = leaving.map(|(key, call)| (*key, kept(call))).collect();
         self.guard.held.clear();
+        self.guard.unguarded_legs.forget_held();
         // The links may have outlasted the pause. Only a new stream makes their POPs send the checkpoints again.
         for stream in std::mem::take(&mut self.guard.incoming).into_keys() {
             self.resources.close_stream(stream);
@@ -196,7 +198,7 @@ impl TakeoverState {
             self.ended.deadline(),
             self.provisional.deadline(),
             self.partitions.deadline,
-            self.refusals_at,
+            self.unguarded_legs.deadline(),
             self.declines.deadline(),
             self.queue.deadline(),
             self.rates.deadline(),

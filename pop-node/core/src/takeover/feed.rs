@@ -43,6 +43,8 @@ pub(super) struct Feed {
     /// They take turns, so that one which it never accepts does not block the others.
     last_offered: Option<Name>,
     offer_at: Option<Instant>,
+    /// The legs without a checkpoint whose change it lacks.
+    legs: BTreeSet<CallKey>,
     in_flight: u32,
     synced: bool,
     reopen_at: Option<Instant>,
@@ -85,7 +87,9 @@ impl Takeover<'_> {
             let Some(key) = self.guard.dirty.pop_first() else { break };
             self.guard.outdated.remove(key);
             self.review_half(key, &mut changed);
+            self.review_unguarded(key, now);
         }
+        self.feed_unguarded(now);
         self.guard.review_half = (!self.guard.dirty.is_empty()).then_some(now);
         if self.guard.next_pump_at().is_some_and(|at| at <= now) {
             self.guard.pump_all();
@@ -113,7 +117,7 @@ impl Takeover<'_> {
         if let Some(stream) = feed.stream.clone() {
             self.fill(&stream, &mut feed, changed, now);
         }
-        if feed.stream.is_some() || !feed.pending.is_empty() || !feed.gone.is_empty() {
+        if feed.stream.is_some() || feed.has_news() {
             self.guard.feeds.insert(standby.clone(), feed);
         }
     }
@@ -126,7 +130,8 @@ impl Takeover<'_> {
         feed.refused.clear();
         feed.in_flight = 0;
         feed.synced = false;
-        if feed.pending.is_empty() && feed.gone.is_empty() {
+        feed.legs = self.guard.unguarded_legs.keys_at(standby).collect();
+        if !feed.has_news() {
             return;
         }
         let stream = self.resources.open_guard_stream(standby.clone());
@@ -163,11 +168,17 @@ impl Takeover<'_> {
             }
         }
         if feed.pending.is_empty() && !std::mem::replace(&mut feed.synced, true) {
-            send_guard_message(stream, GuardKind::Synced(GuardSynced {}), self.resources);
+            send_guard_message(stream, GuardKind::Synced(GuardSynced::default()), self.resources);
             // Its results for these may have been lost with the stream before.
             for (name, until) in self.guard.offered_to(&stream.peer) {
                 send_guard_message(stream, handover(name, until, now), self.resources);
             }
+        }
+        while feed.synced && feed.has_room() && !feed.legs.is_empty() {
+            let keys = std::iter::from_fn(|| feed.legs.pop_first());
+            let unguarded_legs = self.guard.unguarded_legs.take_batch(&stream.peer, keys);
+            let synced = GuardKind::Synced(GuardSynced { unguarded_legs });
+            send_guard_message(stream, synced, self.resources);
         }
     }
 
@@ -228,7 +239,7 @@ impl Takeover<'_> {
                 Some(name) if feed.refused.remove(&name) => feed.offer_again(),
                 _ => {}
             }
-            if !(feed.pending.is_empty() && feed.gone.is_empty() && feed.refused.is_empty()) {
+            if feed.has_news() || !feed.refused.is_empty() {
                 self.guard.pump.insert(standby.clone());
             }
         }
@@ -285,6 +296,7 @@ impl Takeover<'_> {
                 .extend(std::mem::take(&mut feed.unconfirmed).into_iter().map(|it| (it, None)));
             let theirs = guard.own.iter().filter(|(_, own)| own.is_guarded_by(standby));
             feed.pending = theirs.map(|(name, _)| *name).collect();
+            feed.legs = guard.unguarded_legs.keys_at(standby).collect();
         }
         for own in self.guard.own.values_mut() {
             for state in own.standbys.iter_mut().filter(|state| state.pop == *standby) {
@@ -301,6 +313,10 @@ impl Feed {
         let next = self.refused.range((after, Bound::Unbounded)).next().or(self.refused.first());
         self.last_offered = next.copied();
         self.pending.extend(self.last_offered);
+    }
+
+    fn has_news(&self) -> bool {
+        !(self.pending.is_empty() && self.gone.is_empty() && self.legs.is_empty())
     }
 
     fn has_room(&self) -> bool {
@@ -323,6 +339,17 @@ impl super::TakeoverState {
         feed.gone.remove(&(name, None));
         feed.unconfirmed.remove(&name);
         feed.pending.insert(name);
+        self.pump.insert(standby.clone());
+    }
+
+    pub(super) fn send_leg_to(&mut self, standby: &PopId, key: CallKey, is_over: bool) {
+        let feed = self.feeds.entry(standby.clone()).or_default();
+        // A new stream replaces all legs, so their ends need not pile up while there is none.
+        if is_over && !feed.is_open() {
+            feed.legs.remove(&key);
+        } else {
+            feed.legs.insert(key);
+        }
         self.pump.insert(standby.clone());
     }
 
@@ -382,6 +409,7 @@ impl super::TakeoverState {
     /// Everything must be sent again, with another epoch or to nobody.
     pub(super) fn close_feeds(&mut self) -> Vec<CallStream> {
         let feeds = std::mem::take(&mut self.feeds);
+        self.unguarded_legs.forget_own();
         for own in self.own.values_mut() {
             own.standbys.clear();
             own.recount();

@@ -44,6 +44,7 @@ impl Takeover<'_> {
         // One that is open yet is of a connection that is gone here, and not there.
         self.guard.incoming.retain(|other, _| other.peer != stream.peer);
         self.guard.unconfirmed_owners.retain(|_, pop| *pop != stream.peer);
+        self.guard.unguarded_legs.begin_stream(stream.peer.clone(), epoch);
         self.guard.incoming.insert(stream, Incoming { epoch, announced: Some(BTreeSet::new()) });
     }
 
@@ -89,7 +90,10 @@ impl Takeover<'_> {
                 }
                 self.acknowledge(stream, end.half, 0);
             }
-            Some(GuardKind::Synced(_)) => self.guard.sweep(stream),
+            Some(GuardKind::Synced(synced)) => {
+                self.guard.sweep(stream);
+                self.hold_unguarded(&pop, synced.unguarded_legs);
+            }
             Some(GuardKind::Stopping(_)) => self.guard.pair.note_yield(&pop, epoch, self.resources),
             Some(GuardKind::Handover(handover)) => match Name::read(handover.half.as_ref()) {
                 Some(name) => {

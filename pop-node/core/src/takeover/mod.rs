@@ -45,6 +45,7 @@ mod retain;
 mod shares;
 mod slices;
 mod stop;
+mod unguarded;
 
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -212,8 +213,7 @@ pub(crate) struct TakeoverState {
     provisional: provisional::Provisional,
     partitions: partition::Partitions,
     same_side: retain::SameSide,
-    /// When the 503s for the callers of lost POPs need attention.
-    refusals_at: Option<Instant>,
+    unguarded_legs: unguarded::UnguardedLegs,
     /// It was logged that halves are guarded outside the region, since the POPs last changed.
     noticed_abroad: bool,
     pair: pair::Pair,
@@ -350,6 +350,7 @@ impl TakeoverState {
             && self.outdated.is_empty()
             && self.waiting.is_empty()
             && self.to_return.is_empty()
+            && self.unguarded_legs.is_idle()
             && self.ended.is_empty()
             && self.provisional.deadline().is_none()
     }

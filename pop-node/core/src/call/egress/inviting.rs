@@ -4,6 +4,7 @@ use bytes::Bytes;
 use pop_sip::sip::answers::ALLOW;
 use pop_sip::sip::digest::RETRIES_MAX;
 use pop_sip::sip::{Status, StatusClass};
+use proto::call::PreparedSip;
 use proto::profile::register::Account;
 
 use super::forks::Forks;
@@ -57,6 +58,20 @@ impl Inviting {
         let own = self.wait.deadline();
         let phones = self.phones.as_ref();
         phones.and_then(|phones| phones.deadline()).map_or(own, |at| at.min(own))
+    }
+
+    pub(in crate::call) fn prepare_cancels(
+        &self,
+        half: &Half,
+        resources: &Resources,
+    ) -> Vec<PreparedSip> {
+        let Some(phones) = &self.phones else {
+            return Vec::from_iter(half.prepare_cancel(self.tx, resources));
+        };
+        let prepare = |(tx, phone)| {
+            Some(PreparedSip { phone: Some(phone), ..half.prepare_cancel(tx, resources)? })
+        };
+        phones.invites().filter_map(prepare).collect()
     }
 
     pub(super) fn start(

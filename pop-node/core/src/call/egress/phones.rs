@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use bytes::Bytes;
 use pop_sip::sip::{CSeq, ClientTx, HeaderName, Method, Request, Response, Status, Text};
 use proto::call::call_message::Kind;
-use proto::call::{CallSetup, SipAddress};
+use proto::call::{CallSetup, PhoneDevice, SipAddress};
 use proto::control::PhoneKind;
 use proto::id::TrunkId;
 use proto::profile::phone;
@@ -119,6 +119,12 @@ impl Branch {
 impl Phones {
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.branches.iter().filter_map(|branch| branch.replace_at).min()
+    }
+
+    pub(super) fn invites(&self) -> impl Iterator<Item = (ClientTx, PhoneDevice)> {
+        self.branches.iter().map(|Branch { tx, device_flow, .. }| {
+            (*tx, device_flow.account.to_device(device_flow.device))
+        })
     }
 
     /// Invites each device that neither rings nor has refused, on its best flow that was not tried.

@@ -4,18 +4,16 @@ use pop_sip::sip::{ClientTx, Response, Status};
 use proto::call::call_message::Kind;
 use proto::call::{CallCancel, CallReject, Cause};
 use proto::profile::failover::progress_time;
-use proto::time::{Duration, Instant};
+use proto::time::Instant;
 
 use super::Hunt;
 use crate::call::failover::{self, Attempt, FailoverContext, Ringing, TRUNK_DOWN};
 use crate::call::{Half, State, Turn, cause, status};
-use crate::resources::{EndCause, Handle, Refusal, Resources};
+use crate::resources::{CANCEL_TIMEOUT, EndCause, Handle, Refusal, Resources, confirms_cancel};
 use crate::route::Candidate;
 
 /// The reason of a reject that comes from the program rather than from its node.
 const BY_PROGRAM: &str = "program";
-/// A CANCEL is sent twice in this time.
-const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Hunt {
     pub(super) fn begin_attempt(
@@ -112,8 +110,7 @@ impl Hunt {
         response: &Response,
         turn: &mut Turn<'_>,
     ) -> State {
-        // With 481 the INVITE is over already, as when its POP lives and has cancelled it too.
-        let is_cancelled = response.is_success() || response.status == Status::CALL_DOES_NOT_EXIST;
+        let is_cancelled = confirms_cancel(response);
         if let Some(attempt) = self.hunt_progress.attempt.as_mut().filter(|_| is_cancelled) {
             attempt.cancelling.retain(|other| *other != tx);
         }

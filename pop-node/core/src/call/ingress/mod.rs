@@ -186,8 +186,7 @@ impl Hunt {
                 match &target {
                     Target::Trunk(_) => {
                         turn.half.record.peer = Some(pop.clone());
-                        let busy = self.dialog.respond(&self.request, Status::SERVICE_UNAVAILABLE);
-                        setup.caller_refusal = turn.resources.prepare_refusal(self.tx, &busy);
+                        setup.caller_refusal = turn.half.prepare_refusal(&self, turn.resources);
                     }
                     Target::App(app) => turn.begin_program(app, &pop, &mut setup),
                 }

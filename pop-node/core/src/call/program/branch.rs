@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use pop_media::media::Lane;
-use pop_sip::sip::Status;
+use pop_sip::sip::{ClientTx, Status};
 use proto::call::call_message::Kind;
 use proto::call::{CallCancel, CallProgress, CallReject, CallSetup, TargetCall};
 use proto::id::{CallId, LegId, StreamId};
@@ -13,9 +13,10 @@ use proto::time::{Instant, earlier};
 use crate::call::details::note_target;
 use crate::call::failover::{self, TRUNK_DOWN};
 use crate::call::forward::{Forwards, find_candidates};
-use crate::call::{Turn, cause, status};
+use crate::call::{Input, SipInput, Turn, cause, status};
 use crate::resources::{
-    Begin, CallKey, Cancels, EndCause, Handle, Link, Record, Refusal, Resources,
+    Begin, CANCEL_TIMEOUT, CallKey, Cancels, EndCause, Handle, Link, Record, Refusal, Resources,
+    confirms_cancel,
 };
 use crate::route::Candidate;
 
@@ -46,11 +47,14 @@ pub(in crate::call) struct Attempt {
     progress_limit: Option<Instant>,
     has_rung: bool,
     cancels: Cancels,
+    /// Set once the candidate's POP is lost and the link closed: the CANCELs that its callees have yet to confirm.
+    cancelling: Option<Vec<ClientTx>>,
 }
 
 impl Branch {
     pub(in crate::call) fn uses_link(&self, link: &Link) -> bool {
         self.attempt.as_ref().is_some_and(|attempt| match attempt.local {
+            _ if attempt.cancelling.is_some() => false,
             Some((address, _)) => *link == Link::Local(address),
             None => *link == attempt.link,
         })
@@ -111,6 +115,7 @@ impl Branch {
             local,
             has_rung: false,
             cancels: Cancels::default(),
+            cancelling: None,
         });
     }
 
@@ -163,21 +168,57 @@ impl Branch {
         self.try_next_number(turn);
     }
 
-    /// Cancels the INVITEs of a candidate whose POP is out of reach. No other is tried for a callee that
-    /// goes on ringing, which would get a second call.
-    pub(in crate::call) fn cancel_lost(&mut self, turn: &mut Turn<'_>) {
+    /// Cancels the INVITEs of a candidate whose POP is out of reach. A callee that rings has to confirm that
+    /// before the next candidate is tried, which would give it a second call.
+    pub(in crate::call) fn lose_attempt(&mut self, turn: &mut Turn<'_>) {
         let Some(attempt) = &mut self.attempt else { return };
-        let Some(trunk) = attempt.candidate.target.trunk() else { return };
+        let Some(trunk) = attempt.candidate.target.trunk() else { return self.fail_attempt(turn) };
         let sent = std::mem::take(&mut attempt.cancels).send(trunk, turn.resources, turn.now);
+        let has_next = !(self.candidates.is_empty() && self.down.is_empty());
         let may_ring_again = failover::may_ring_again(turn.resources.view.trunk(trunk));
-        if attempt.has_rung && sent.is_none() && !may_ring_again {
-            self.candidates.clear();
-            self.down.clear();
+        if !attempt.has_rung || !has_next || may_ring_again {
+            return self.fail_attempt(turn);
         }
+        let Some(sent) = sent.filter(|sent| !sent.is_empty()) else {
+            self.skip_candidates();
+            return self.fail_attempt(turn);
+        };
+        for tx in &sent {
+            turn.resources.index.add(Handle::Client(*tx), turn.half.key);
+        }
+        turn.resources.send(&attempt.link, Kind::Cancel(CallCancel::default()));
+        turn.resources.close_link(attempt.link.clone());
+        attempt.cancelling = Some(sent);
+        attempt.silence_limit = Some(turn.now + CANCEL_TIMEOUT);
+    }
+
+    /// Handles an input if it is the response to such a CANCEL, and returns whether it is.
+    pub(in crate::call) fn take_cancel_response(
+        &mut self,
+        input: &Input,
+        turn: &mut Turn<'_>,
+    ) -> bool {
+        let Input::Sip(SipInput::Response { tx, response }) = input else { return false };
+        let cancelling = self.attempt.as_mut().and_then(|attempt| attempt.cancelling.as_mut());
+        let Some(cancelling) = cancelling.filter(|all| all.contains(tx)) else { return false };
+        cancelling.retain(|other| other != tx || !confirms_cancel(response));
+        if cancelling.is_empty() {
+            self.fail_attempt(turn);
+        }
+        true
+    }
+
+    fn skip_candidates(&mut self) {
+        self.candidates.clear();
+        self.down.clear();
     }
 
     /// Gives up a candidate that is lost or sends nothing usable, and tries the next.
     pub(in crate::call) fn fail_attempt(&mut self, turn: &mut Turn<'_>) {
+        let unconfirmed = self.attempt.as_ref().and_then(|attempt| attempt.cancelling.as_ref());
+        if unconfirmed.is_some_and(|unconfirmed| !unconfirmed.is_empty()) {
+            self.skip_candidates();
+        }
         self.cancel(Vec::new(), turn.resources);
         turn.resources.counters.candidates_failed += 1;
         self.failure = (EndCause::Unreachable, Status::SERVICE_UNAVAILABLE);
@@ -199,8 +240,7 @@ impl Branch {
     /// which would then have two calls.
     pub(super) fn skip_other_ways(&mut self) {
         if self.setup.is_urgent {
-            self.candidates.clear();
-            self.down.clear();
+            self.skip_candidates();
         }
     }
 
@@ -219,11 +259,14 @@ impl Branch {
         if let Some((address, _)) = attempt.local {
             resources.index.remove(&Handle::Branch(address));
         }
+        for tx in attempt.cancelling.iter().flatten() {
+            resources.index.remove(&Handle::Client(*tx));
+        }
         Some(attempt)
     }
 
     fn cancel(&mut self, causes: Vec<proto::call::Cause>, resources: &mut Resources) {
-        if let Some(Attempt { link, .. }) = self.take_attempt(resources) {
+        if let Some(Attempt { link, cancelling: None, .. }) = self.take_attempt(resources) {
             resources.send(&link, Kind::Cancel(CallCancel { causes }));
             resources.close_link(link);
         }

@@ -38,6 +38,10 @@ impl Ringing {
         self.branches.iter().filter_map(Branch::deadline).fold(self.until, Instant::min)
     }
 
+    pub(super) fn take_cancel_response(&mut self, input: &Input, turn: &mut Turn<'_>) -> bool {
+        self.branches.iter_mut().any(|branch| branch.take_cancel_response(input, turn))
+    }
+
     fn describe(&self) -> Vec<TargetCall> {
         self.branches.iter().map(Branch::describe).collect()
     }
@@ -310,8 +314,7 @@ impl Program {
             None => {
                 ringing.has_lost = true;
                 branch.skip_other_ways();
-                branch.cancel_lost(turn);
-                branch.fail_attempt(turn);
+                branch.lose_attempt(turn);
             }
             Some(_) => branch.fail_attempt(turn),
         }

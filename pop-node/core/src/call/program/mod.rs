@@ -258,6 +258,9 @@ impl Program {
     }
 
     fn handle(&mut self, input: Input, state: &mut State, turn: &mut Turn<'_>) -> Option<Input> {
+        if self.ringing.as_mut().is_some_and(|it| it.take_cancel_response(&input, turn)) {
+            return None;
+        }
         self.watch_for_earlier_hangup(&input);
         match (input, state) {
             (Input::Link(LinkInput::SecondaryLink { link, message }), state) => {

@@ -197,6 +197,12 @@ impl Transfer {
         session: &mut Session,
         turn: &mut Turn<'_>,
     ) -> Option<Input> {
+        if let Some(Role::Ringing(branch)) = &mut self.role
+            && branch.take_cancel_response(&input, turn)
+        {
+            self.watch_ringing(turn);
+            return None;
+        }
         match input {
             Input::Sip(input) => return self.handle_sip(input, session, turn).map(Input::Sip),
             Input::Far(Kind::Transfer(message)) => {

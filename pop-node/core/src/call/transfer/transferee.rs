@@ -180,8 +180,7 @@ impl Transfer {
             }
             Some(Kind::Loss(_) | Kind::Leg(_)) => {}
             None => {
-                branch.cancel_lost(turn);
-                branch.fail_attempt(turn);
+                branch.lose_attempt(turn);
             }
             Some(_) => branch.fail_attempt(turn),
         }

@@ -198,7 +198,7 @@ fn a_link_that_comes_and_goes_visits_no_calls_of_other_pops() {
         }
         let feed = CallStream { peer, number: 9_000, initiator: Initiator::Remote };
         hears(&mut world, &feed, GuardKind::Open(GuardOpen { epoch: 1 }));
-        hears(&mut world, &feed, GuardKind::Synced(GuardSynced {}));
+        hears(&mut world, &feed, GuardKind::Synced(GuardSynced::default()));
         count(pop(&mut world, "sin1")) - before
     });
     assert_eq!(visits[0], visits[1]);

@@ -157,7 +157,7 @@ fn a_checkpoint_gives_way_to_a_newer_one_of_its_own_pop_only() {
     let mut said = |stream: &CallStream, version, cseq| {
         hears(&mut world, stream, GuardKind::Open(GuardOpen { epoch: 1 }));
         let said = hears(&mut world, stream, told(version, cseq));
-        hears(&mut world, stream, GuardKind::Synced(proto::call::GuardSynced {}));
+        hears(&mut world, stream, GuardKind::Synced(proto::call::GuardSynced::default()));
         acknowledged(&said)
     };
     assert_eq!(said(&stream(909), 7, 0), Some(7));
@@ -335,7 +335,7 @@ fn what_is_not_said_again_is_over() {
     let s = stream(905);
     hears(&mut world, &s, GuardKind::Open(GuardOpen { epoch: 1 }));
     assert!(world.pop(&sin1).guard.holds(name), "kept until all is said");
-    hears(&mut world, &s, GuardKind::Synced(proto::call::GuardSynced {}));
+    hears(&mut world, &s, GuardKind::Synced(proto::call::GuardSynced::default()));
     assert!(!world.pop(&sin1).guard.holds(name));
 }
 

@@ -45,6 +45,7 @@ mod transports;
 mod trunk_costs;
 mod trunk_tests;
 mod turns;
+mod unguarded;
 mod view_changes;
 mod world;
 

@@ -396,3 +396,13 @@ fn an_heir_keeps_a_call_that_follows_no_reinvite_when_the_lost_pop_returns() {
     assert!(world.trace.contains("iad1 gives the addresses of fra1 back"), "{}", world.trace);
     assert!(!world.pops[&id("fra1")].is_standby());
 }
+
+#[test]
+fn the_partner_ends_a_ringing_call_from_the_floating_address() {
+    let mut world = World::pair(|_| {});
+    play(&mut world, "alice calls +4930901820 pcmu; bob rings; wait 250ms; dies fra1");
+    let seen = world.end_epoch("fra1", true);
+    let steps = ["iad1 address: Open", "iad1 -> alice: 503"].map(|step| seen.find(step));
+    assert!(steps[0].is_some() && steps[0] < steps[1], "{seen}");
+    assert!(seen.contains("iad1 -> bob: CANCEL"), "{seen}");
+}

@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 
 pub(crate) use aor::Aor;
 use pop_sip::sip::{Flow, HeaderName, NameAddr, Request, Transport, Uri};
+use proto::call::PhoneDevice;
 use proto::control::{MediaEncryption, Nat, Trunk};
 use proto::id::{Epoch, PopId, TrunkId};
 use proto::profile::phone;
@@ -77,6 +78,12 @@ pub(crate) struct DeviceFlow {
     pub(crate) path: Vec<NameAddr>,
 }
 
+impl Aor {
+    pub(crate) fn to_device(&self, device: u64) -> PhoneDevice {
+        PhoneDevice { user: self.user().to_owned(), account: self.trunk.to_string(), device }
+    }
+}
+
 impl DeviceFlow {
     /// Sets Request-URI and Route (RFC 3327 §5.4). With `keeps_user` the user of the Request-URI stays.
     pub(crate) fn address(&self, request: &mut Request, keeps_user: bool) {
@@ -134,6 +141,29 @@ impl Resources {
 
     pub(crate) fn homes(&self, name: &TrunkId) -> Vec<PopId> {
         self.account(name).map(|account| homes_of(&self.view, account)).unwrap_or_default()
+    }
+
+    /// Returns the home that would adopt the bindings of `holder`. Its partner comes first, because the phones' NATs
+    /// are open for their common address.
+    pub(crate) fn standby_home<'a>(&self, homes: &'a [PopId], holder: &PopId) -> Option<&'a PopId> {
+        let view = &self.view;
+        let others = homes.iter().filter(|home| *home != holder && !view.is_standby(home));
+        others
+            .filter(|home| !self.is_out_of_reach(home))
+            .min_by_key(|home| view.pop(home).is_none_or(|pop| pop.partner != holder.as_str()))
+    }
+
+    pub(crate) fn bindings_of(&self, phone: &PhoneDevice) -> impl Iterator<Item = &Binding> {
+        let account = TrunkId::new(&phone.account).map(|trunk| Aor::new(&trunk, &phone.user));
+        let bindings = account.map_or(&[][..], |account| self.phones.table.bindings(&account));
+        bindings.iter().filter(|binding| binding.device == phone.device)
+    }
+
+    /// Returns a flow to a device, or else the one that its NAT keeps open for the adoption of its binding.
+    pub(super) fn flow_to_device(&self, phone: &PhoneDevice, by: Transport) -> Option<Flow> {
+        let usable = self.bindings_of(phone).filter(|binding| self.is_usable(binding));
+        let standby = self.bindings_of(phone).filter_map(|binding| binding.standby);
+        usable.map(|binding| binding.flow).chain(standby).find(|flow| flow.transport == by)
     }
 
     pub(crate) fn is_usable(&self, binding: &Binding) -> bool {

@@ -35,9 +35,9 @@ impl Endpoint {
         Some(tx)
     }
 
-    /// Returns where the responses to an INVITE go (§18.2.2).
+    /// Returns where the responses to an INVITE go without the connection that it came on (§18.2.2).
     pub fn reply_flow(&self, tx: ServerTx) -> Option<Flow> {
         let Server::Invite(invite) = &self.servers.get(&tx)?.machine else { return None };
-        Some(invite.flow())
+        Some(invite.fallback_flow())
     }
 }

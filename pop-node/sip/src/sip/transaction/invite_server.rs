@@ -65,8 +65,8 @@ impl InviteServer {
         Self { state, timers: Timers::default(), path }
     }
 
-    pub(in crate::sip) const fn flow(&self) -> Flow {
-        self.path.flow
+    pub(in crate::sip) fn fallback_flow(&self) -> Flow {
+        self.path.fallback.unwrap_or(self.path.flow)
     }
 
     pub(in crate::sip) fn handle_repeat(&self, ctx: &mut Context<'_>) {

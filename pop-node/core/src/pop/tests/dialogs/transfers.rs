@@ -358,6 +358,25 @@ fn a_pop_that_is_lost_while_the_target_rings_costs_the_transfer_at_most() {
 }
 
 #[test]
+fn a_target_whose_pop_is_lost_stops_ringing_before_it_is_called_again() {
+    for (script, invites) in [("wait 0s", 2), ("cut fra1 carol", 1)] {
+        let mut office = Office::new(Some(FRA1));
+        office.story.set("carol", &["pops=sin1,iad1"]);
+        office.refer("judy", &format!("{CAROL}@mesh"));
+        let lost = if office.story.world.trace.contains("sin1 -> carol") { "sin1" } else { "iad1" };
+        office.play(&format!("carol rings; {script}; dies {lost}; lost {lost}; wait 1s"));
+        let requests = office.story.phone("carol").requests.iter();
+        let methods = Vec::from_iter(requests.map(|request| request.method.as_str()));
+        assert_eq!(methods[..2], ["INVITE", "CANCEL"]);
+        assert_eq!(office.notified().ends_with("503"), invites == 1);
+        let mut branches = Vec::from_iter(office.story.phone("carol").requests.iter());
+        branches.retain(|request| request.method == Method::Invite);
+        branches.dedup_by_key(|request| request.headers.call_id());
+        assert_eq!(branches.len(), invites);
+    }
+}
+
+#[test]
 fn rfc4488_a_call_is_transferred_again_without_notify_and_its_caller_stays_withheld() {
     let mut office = Office::new(None);
     office.play("alice hangs up");

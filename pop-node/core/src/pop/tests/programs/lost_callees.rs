@@ -8,6 +8,15 @@ use crate::pop::tests::script::phone;
 
 const PAGE: &str = "+4930555030";
 
+fn carol_then_bob() -> resource::Kind {
+    resource::Kind::Route(Route {
+        route_id: "two-ways".into(),
+        prefix: "656123".into(),
+        candidates: vec![RouteCandidate::new("carol", 1, 1), RouteCandidate::new("bob", 2, 1)],
+        policy: None,
+    })
+}
+
 #[test]
 fn a_ringing_callee_is_lost_with_its_pop_but_not_by_a_refusal() {
     for (script, outcome) in [
@@ -29,12 +38,7 @@ fn a_ringing_callee_is_lost_with_its_pop_but_not_by_a_refusal() {
 fn an_urgent_callee_whose_pop_is_lost_is_not_rung_through_another_trunk() {
     for (is_urgent, outcome) in [(true, "1 Failed 503 lost"), (false, "1 Ringing 0")] {
         let mut story = Story::in_menu();
-        story.world.publish(resource::Kind::Route(Route {
-            route_id: "two-ways".into(),
-            prefix: "656123".into(),
-            candidates: vec![RouteCandidate::new("carol", 1, 1), RouteCandidate::new("bob", 2, 1)],
-            policy: None,
-        }));
+        story.world.publish(carol_then_bob());
         story.dial(CallConnect { is_urgent, ..connect(1, &[CAROL]) });
         story.play("carol rings; wait 50ms; killed sin1; wait 50ms");
         assert_eq!(story.outcome(), outcome);
@@ -256,4 +260,44 @@ fn opus_from_the_menu_on_is_offered_first_and_never_transcoded() {
         }
         story.hang_up();
     }
+}
+
+#[test]
+fn a_caller_of_an_app_and_the_callees_of_its_dial_are_told_when_their_pop_is_lost() {
+    let mut story = Story::new();
+    story.play(CALL);
+    story.say(Kind::Progress(CallProgress { status: 180, media: media(), ..<_>::default() }));
+    story.dial(connect(1, &[BOB, CAROL]));
+    story.play("bob rings; carol rings; wait 250ms; dies fra1; lost fra1");
+    assert_eq!(story.status(), 503);
+    assert!(story.has_got("bob", &Method::Cancel) && story.has_got("carol", &Method::Cancel));
+}
+
+#[test]
+fn the_callee_of_a_placed_call_stops_ringing_when_its_pop_is_lost() {
+    let mut story = Story::placing();
+    story.play("alice rings; wait 250ms; dies fra1; lost fra1");
+    assert!(story.has_got("alice", &Method::Cancel));
+}
+
+#[test]
+fn a_dial_tries_another_way_only_after_the_callee_has_confirmed_the_cancel() {
+    for (script, outcome) in [("wait 0s", "1 Ringing 0"), ("cut fra1 carol", "1 Failed 503 lost")] {
+        let mut story = Story::in_menu();
+        story.world.publish(carol_then_bob());
+        story.dial(connect(1, &[CAROL]));
+        story.play(&format!(
+            "carol rings; wait 50ms; {script}; killed sin1; lost sin1; wait 1100ms"
+        ));
+        assert_eq!(story.outcome(), outcome);
+        assert_eq!(story.has_got("bob", &Method::Invite), outcome == "1 Ringing 0");
+        story.hang_up();
+    }
+}
+
+#[test]
+fn a_page_stops_ringing_when_the_pop_of_its_call_is_lost_and_that_of_its_socket_is_not() {
+    let (mut story, egress) = Story::ring_page(&["sin1"], "iad1", true);
+    story.play(&format!("wait 200ms; dies {egress}; lost {egress}; wait 300ms"));
+    assert!(story.has_got("page", &Method::Cancel));
 }

@@ -209,6 +209,12 @@ impl Story {
 
     /// The node `near` has called Alice, who has answered.
     fn placed() -> Self {
+        let mut story = Self::placing();
+        story.play("alice answers pcmu; wait 50ms");
+        story
+    }
+
+    fn placing() -> Self {
         let mut story = Self::new();
         let stream = CallStream { peer: id("fra1"), number: 1, initiator: Initiator::Local };
         story.world.nodes.running = Some((id("near"), stream));
@@ -224,7 +230,6 @@ impl Story {
             program: Some(Box::new(program)),
             ..CallSetup::default()
         })));
-        story.play("alice answers pcmu; wait 50ms");
         story
     }
 

@@ -173,3 +173,20 @@ fn a_failed_screening_is_no_failure_of_the_callees_leg() {
     let causes: Vec<_> = story.world.cdrs.iter().map(|cdr| cdr.cause.name()).collect();
     assert!(causes.len() > 3 && !causes.contains(&"app_failed"), "{causes:?}");
 }
+
+#[test]
+fn a_callee_gets_bye_when_its_pop_is_lost_during_the_screening_but_not_after_it() {
+    for ((callee, other), lost) in PAIRS.into_iter().zip(["fra1", "sin1"]) {
+        for has_passed in [false, true] {
+            let mut story = Story::in_menu().screen(callee, other);
+            story.wait(200);
+            if has_passed {
+                story.end_screening(SCREENING_PASSED);
+            }
+            story.play(&format!("killed {lost}; lost {lost}; wait 1000ms"));
+            assert_eq!(story.has_got(callee, &Method::Bye), !has_passed);
+            let mut requests = story.world.phones[callee].requests.iter();
+            assert!(requests.all(|it| it.method != Method::Cancel));
+        }
+    }
+}

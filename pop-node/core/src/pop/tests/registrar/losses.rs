@@ -217,3 +217,28 @@ fn a_phone_is_reached_through_the_partner_when_its_pop_has_become_the_standby() 
     let via = invite.headers.via().unwrap();
     assert_eq!(via.host.to_string(), listener("iad1").ip().to_string(), "{}", office.0.trace);
 }
+
+#[test]
+fn each_phone_behind_a_router_is_cancelled_by_a_pop_that_the_router_admits() {
+    let mut office = Office::new();
+    office.set_up("desk", "desk", "sin1");
+    office.set_up("mobile", "desk", "sin1");
+    office.plug_in("soft", "desk", "fra1");
+    office.connect("soft", "fra1");
+    office.register("soft");
+    office.play("wait 40s; carol calls +4930555021 pcmu; desk rings; mobile rings; soft rings");
+    office.play(LOSS);
+    office.assert_status("carol", 503);
+    for name in ["desk", "mobile", "soft"] {
+        office.got(name, &Method::Cancel);
+    }
+}
+
+#[test]
+fn a_phone_behind_a_router_that_calls_gets_503_from_the_next_home() {
+    let mut office = Office::new();
+    office.set_up("desk", "desk", "sin1");
+    office.play("wait 40s; desk calls +41446681800 pcmu; desk authenticates secret; alice rings");
+    office.play(LOSS);
+    office.assert_status("desk", 503);
+}
