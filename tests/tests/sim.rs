@@ -9,7 +9,7 @@ use pop_core::pop::Refusal;
 use pop_media::media::DropReason;
 use tests::sim::caps::{self, Meter};
 use tests::sim::scale::{self, Scenario};
-use tests::sim::{Mutation, Plan, World, callers, check, dialler, rooms, staffing};
+use tests::sim::{Mutation, Plan, World, billing, callers, check, dialler, rooms, staffing};
 
 /// Seeds that run every time: each found something once, or is there to find it again.
 const SEEDS: &[u64] = &[1, 166];
@@ -81,6 +81,43 @@ fn freezes_double_records_that_are_not_provisional() {
         complaints.iter().any(|complaint| complaint.contains("has 2 billing records"))
     };
     assert!((1..10).any(is_doubled));
+}
+
+fn judge_billing(plan: Plan) -> billing::Verdict {
+    let mut world = World::new(plan);
+    world.run();
+    billing::judge(&world)
+}
+
+#[test]
+fn each_answered_call_has_one_merged_record_whenever_a_fault_comes() {
+    let is_chosen = env_number("SEED").or(env_number("SCHEDULES")).is_some();
+    let mut failures = Vec::new();
+    let (mut answered, mut estimated) = (0, 0);
+    for seed in if is_chosen { seeds() } else { (1..=12).collect() } {
+        let plan = billing::plan(seed);
+        let faults = format!("{:?}", plan.faults);
+        let verdict = judge_billing(plan);
+        answered += verdict.answered;
+        estimated += verdict.estimated;
+        if !verdict.complaints.is_empty() {
+            failures.push(format!("SEED={seed}: {faults}\n  {}", verdict.complaints.join("\n  ")));
+        }
+    }
+    println!("{answered} answered calls, {estimated} with an estimated end");
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert!(answered < 100 || estimated < answered / 2, "too many ends are estimated");
+}
+
+#[test]
+fn long_checkers_of_billing_see_bugs() {
+    for (bug, words) in [(Mutation::NoInterimCdrs, "has []"), (Mutation::NoClaims, "events:")] {
+        let is_seen = |seed| {
+            let verdict = judge_billing(billing::plan(seed).with(bug));
+            verdict.complaints.iter().any(|it| it.contains(words))
+        };
+        assert!((1..500).any(is_seen), "{bug:?} went unseen");
+    }
 }
 
 #[test]

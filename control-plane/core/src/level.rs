@@ -24,7 +24,7 @@ use crate::{config, object};
 /// Level 11 adds `failover.reinvite` and the results of failover tests, the `web_url` and `site` of POPs, the automatic
 /// promotion of learners, and revoked login tokens. At that level a centre cannot name another tenant's trunk,
 /// objects leave their sets, and a menu's prompt may have both `say` and `play`.
-/// Level 12 adds failover proofs, notification settings, pairs of POPs, the trunk options of `has_level_12_options`, and the `grace_minutes` of caps.
+/// Level 12 adds failover proofs, notification settings, pairs of POPs, claims on CDRs, the trunk options of `has_level_12_options`, and the `grace_minutes` of caps.
 pub const LEVELS: (u32, u32) = (1, 12);
 
 /// The level that adds the `partner` of POPs.
@@ -235,6 +235,7 @@ fn command_level(kind: &Kind) -> u32 {
         Kind::CreateApiToken(_) | Kind::RevokeApiToken(_) | Kind::ApplyConfig(_) => OBJECTS,
         Kind::RecordFailoverTest(_) => FAILOVER_TESTS,
         Kind::RevokeUser(_) => USER_REVOCATIONS,
+        Kind::ClaimCdrs(_) => 12,
     }
 }
 
@@ -338,6 +339,7 @@ mod tests {
         (9, "PutCap DeleteCap LeaseCaps EditDestinations"),
         (10, "PutObject DeleteObject EditCallers CreateApiToken RevokeApiToken ApplyConfig"),
         (11, "RecordFailoverTest RevokeUser"),
+        (12, "ClaimCdrs"),
     ];
 
     /// Decodes the command with this protobuf field number and no content, if the schema has one.

@@ -130,6 +130,9 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             trunks::explain(word.as_deref(), &printer)?
         }
         Command::Prices(prices::Prices::Check(file)) => prices::check(&file, &printer)?,
+        Command::Calls(calls::Call::Export(export)) if export.is_offline() => {
+            calls::export::from_files(&export, &printer)?;
+        }
         Command::Menus(menus::Menus::Check { file }) => menus::check(&file, &printer)?,
         Command::Phones(phones::Phones::Tokens(command)) => {
             phones::tokens::run(&command, &printer)?

@@ -10,6 +10,7 @@ mod apps;
 mod audit;
 mod audited;
 mod bearer;
+mod billing;
 mod callers;
 mod caps;
 mod centres;

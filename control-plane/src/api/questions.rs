@@ -37,7 +37,7 @@ impl Api {
                 read(&format!("trunks/{}", about.account))
             }
             About::Facts(_) | About::Phones(_) | About::Sources(_) => read("trunks/*"),
-            About::Legs(_) => read_calls("calls"),
+            About::Cdrs(_) | About::Legs(_) => read_calls("calls"),
             About::Trace(about) if about.whole => {
                 gate.check(caller, "reveal", ALL_CALLS)?;
                 read_calls(&format!("trunks/{}/messages", about.trunk_id))

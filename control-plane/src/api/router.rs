@@ -9,6 +9,7 @@ use proto::control::admin_server::{AdminServer, SERVICE_NAME as ADMIN};
 use proto::control::api_tokens_server::{ApiTokensServer, SERVICE_NAME as API_TOKENS};
 use proto::control::apps_server::{AppsServer, SERVICE_NAME as APPS};
 use proto::control::audit_server::{AuditServer, SERVICE_NAME as AUDIT};
+use proto::control::billing_server::{BillingServer, SERVICE_NAME as BILLING};
 use proto::control::callers_server::{CallersServer, SERVICE_NAME as CALLERS};
 use proto::control::caps_server::{CapsServer, SERVICE_NAME as CAPS};
 use proto::control::centres_server::{CentresServer, SERVICE_NAME as CENTRES};
@@ -46,6 +47,7 @@ pub(super) struct Router {
     admin: AdminServer<Api>,
     api_tokens: ApiTokensServer<Api>,
     apps: AppsServer<Api>,
+    billing: BillingServer<Api>,
     callers: CallersServer<Api>,
     caps: CapsServer<Api>,
     centres: CentresServer<Api>,
@@ -76,6 +78,7 @@ impl Router {
             admin: AdminServer::new(api.clone()).max_decoding_message_size(bytes),
             api_tokens: ApiTokensServer::new(api.clone()).max_decoding_message_size(bytes),
             apps: AppsServer::new(api.clone()).max_decoding_message_size(bytes),
+            billing: BillingServer::new(api.clone()).max_decoding_message_size(bytes),
             callers: CallersServer::new(api.clone()).max_decoding_message_size(bytes),
             caps: CapsServer::new(api.clone()).max_decoding_message_size(bytes),
             centres: CentresServer::new(api.clone()).max_decoding_message_size(bytes),
@@ -141,6 +144,7 @@ impl Service<http::Request<Body>> for Router {
             ADMIN => self.admin.call(request),
             API_TOKENS => self.api_tokens.call(request),
             APPS => self.apps.call(request),
+            BILLING => self.billing.call(request),
             CALLERS => self.callers.call(request),
             CAPS => self.caps.call(request),
             CENTRES => self.centres.call(request),

@@ -15,9 +15,10 @@ use crate::api_refusals::{Raw, reason};
 use crate::cluster::{Cluster, eventually, meshctl_program};
 
 /// The methods that refuse every token, by prefix.
-const CERTIFICATES_ONLY: [&str; 10] = [
+const CERTIFICATES_ONLY: [&str; 11] = [
     "/voxmesh.control.v1.Apps/RevokeUserForApp",
     "/voxmesh.control.v1.Audit/EraseForApp",
+    "/voxmesh.control.v1.Billing/Claim",
     "/voxmesh.control.v1.Callers/EditForApp",
     "/voxmesh.control.v1.Caps/Lease",
     "/voxmesh.control.v1.Enrollment/",

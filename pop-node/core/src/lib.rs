@@ -7,6 +7,7 @@
 mod abuse_patterns;
 mod admission;
 pub mod bans;
+pub mod billing;
 pub mod call;
 pub mod caller;
 pub mod capacity;

@@ -96,8 +96,12 @@ pub fn date(time: SystemTime) -> String {
     TimeZone::UTC.to_datetime(timestamp(time)).date().to_string()
 }
 
+pub(crate) fn system_time(time: Timestamp) -> SystemTime {
+    UNIX_EPOCH + Duration::from_millis(u64::try_from(time.as_millisecond()).unwrap_or(0))
+}
+
 /// Clamps to the years 1970 to 9999.
-fn timestamp(time: SystemTime) -> Timestamp {
+pub(crate) fn timestamp(time: SystemTime) -> Timestamp {
     Timestamp::try_from(time.max(UNIX_EPOCH)).unwrap_or(Timestamp::MAX)
 }
 

@@ -142,7 +142,7 @@ pub async fn run(
         media: media.clone(),
         links: links.clone(),
         resolver: resolve::Resolver::new(answers, drops.clone()),
-        cdr: cdr::Writer::start(&config.data_dir, clock, drops.clone(), outbox.clone())?,
+        cdr: start_cdrs(&config, clock, &drops, &outbox, &control)?,
         control: control.shared.clone(),
         drops: drops.clone(),
     };
@@ -178,6 +178,19 @@ pub async fn run(
     Signaling::new(pop, clock, inputs, outputs).shedding(config.shed).run().await;
     shut_down(&links, control, &media, threads, &outbox, child).await;
     Ok(())
+}
+
+fn start_cdrs(
+    config: &Config,
+    clock: Clock,
+    drops: &Drops,
+    outbox: &Outbox,
+    control: &control::Client,
+) -> std::io::Result<cdr::Writer> {
+    let writer = cdr::Writer::start(&config.data_dir, clock, drops.clone(), outbox.clone())?;
+    let wait = Duration::from_secs(config.cdr_wait_seconds.into());
+    tokio::spawn(writer.claims().run(config.id.clone(), wait, control.shared.clone()));
+    Ok(writer)
 }
 
 /// Starts the tasks that query the signaling loop, for export and for operators. Returns the operators' queue,

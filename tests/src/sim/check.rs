@@ -59,6 +59,9 @@ fn leftovers(world: &World, found: &mut Vec<String>) {
     for ((region, _), cdr) in &world.provisional {
         found.push(format!("POP {region} has not settled a record that ended at {}", cdr.ended));
     }
+    for (region, _) in world.ledger.running.keys() {
+        found.push(format!("POP {region} has left an interim record open"));
+    }
     for (region, carrier) in world.carriers.iter().enumerate() {
         if !carrier.is_idle() {
             let what = carrier.waiting();
@@ -67,7 +70,7 @@ fn leftovers(world: &World, found: &mut Vec<String>) {
     }
 }
 
-fn sides(world: &World) -> Vec<Sides<'_>> {
+pub(super) fn sides(world: &World) -> Vec<Sides<'_>> {
     let mut reports: BTreeMap<(usize, Side), &Report> = BTreeMap::new();
     for carrier in &world.carriers {
         reports.extend(carrier.reports().map(|(plan, side, report)| ((plan.number, side), report)));

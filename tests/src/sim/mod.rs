@@ -9,6 +9,7 @@
 //! - [`carrier`]: the callers and callees beside a POP.
 //! - [`operator`]: provisions the mesh through raft and remembers what was acknowledged.
 //! - [`plan`]: what happens in a run, drawn from its seed.
+//! - [`billing`]: faults at any moment of a call, and the one record that is billed for it.
 //! - [`callers`]: honest and abusive calls, and which of them screening stops.
 //! - [`caps`]: runs with more calls than a cap allows, and how much of it they got.
 //! - [`rooms`]: POPs and application nodes without a control plane, with agents, guests and conferences.
@@ -20,6 +21,7 @@
 //!
 //! Deliberately not here: codecs' sound (unit tests, e2e), QUIC, TLS, gRPC and sockets (e2e).
 
+pub mod billing;
 pub mod callers;
 pub mod caps;
 pub mod carrier;

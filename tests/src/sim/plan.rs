@@ -85,6 +85,10 @@ pub enum Mutation {
     DoubleCdrs,
     /// No CDR is provisional.
     ExportAtOnce,
+    /// POPs keep no interim CDRs.
+    NoInterimCdrs,
+    /// Each exported CDR is taken for the only one of its call.
+    NoClaims,
     /// POPs do not see the BYE of a callee.
     DeafToBye,
     /// Every fifth overlay datagram is lost, on a network that is said to be clean.
@@ -121,6 +125,10 @@ pub struct Plan {
     /// The POPs of the first two regions are an active/standby pair, at the address of the first. Its carrier
     /// requires SRTP and refuses every re-INVITE.
     pub has_pair: bool,
+    /// POPs are told whom they cannot reach, as by the probes of their shell.
+    pub has_probes: bool,
+    /// A POP that is killed returns with an empty disk.
+    pub loses_disks: bool,
 }
 
 /// Provisioning is over, calls begin.
@@ -145,6 +153,8 @@ impl Plan {
             liar: None,
             cap: None,
             has_pair: false,
+            has_probes: false,
+            loses_disks: false,
         }
     }
 
@@ -353,7 +363,7 @@ impl Plan {
     }
 }
 
-fn pick(rng: &mut Rng, count: usize) -> usize {
+pub(super) fn pick(rng: &mut Rng, count: usize) -> usize {
     usize::try_from(rng.below(count as u64)).unwrap_or(0)
 }
 

@@ -39,6 +39,8 @@ pub struct PopNode {
     pub next_node: usize,
     /// Its process runs.
     pub is_up: bool,
+    /// When it last ceased to.
+    pub stopped: Instant,
     /// Counts processes.
     pub life: u64,
     /// Of its registration; 0: it has none now.
@@ -125,6 +127,7 @@ impl PopNode {
             connections: 0,
             next_node: region,
             is_up: true,
+            stopped: Instant::ZERO,
             life: 0,
             epoch: 0,
             known: 0,

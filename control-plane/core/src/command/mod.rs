@@ -6,6 +6,7 @@
 
 mod access;
 mod apps;
+mod billing;
 mod caps;
 mod config;
 mod members;
@@ -82,6 +83,7 @@ fn check(command: &Command) -> Check {
         Some(Kind::PutCap(cap)) => caps::check_cap(cap),
         Some(Kind::DeleteCap(id)) => label("cap_id", id),
         Some(Kind::LeaseCaps(report)) => caps::check_report(report),
+        Some(Kind::ClaimCdrs(claims)) => billing::check_claims(claims),
         Some(Kind::EditDestinations(edit)) => caps::check_edit(edit),
         Some(Kind::PutPrices(list)) => list.check(),
         Some(Kind::DeletePrices(key)) => routing::check_trunk_id(&key.trunk_id),

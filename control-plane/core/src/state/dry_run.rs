@@ -41,6 +41,7 @@ impl<S: Store> State<S> {
             trunks: all.trunks,
             routes: all.routes,
             apps: all.apps,
+            cdr_claims: all.cdr_claims,
             links: all.links.clone(),
             conflicts: all.conflicts.clone(),
             prices: all.prices.clone(),

@@ -18,6 +18,7 @@ mod apps;
 pub mod audit;
 mod callers;
 mod caps;
+mod cdr_claims;
 mod compliance;
 mod config;
 mod conflicts;
@@ -127,6 +128,7 @@ pub(crate) struct Index {
     trunks: usize,
     routes: usize,
     apps: usize,
+    cdr_claims: usize,
     links: links::Links,
     conflicts: conflicts::Conflicts,
     prices: BTreeMap<String, PriceListSummary>,
@@ -237,7 +239,7 @@ impl<S: Store> State<S> {
         if !parts.is_empty() {
             parts.iter().for_each(|it| self.audit_as(command, &it.command, &outcome, &it.digests));
             self.remember(command, &outcome, now_ms);
-        } else if !command.request_id.is_empty() && !is_lease(command) {
+        } else if !command.request_id.is_empty() && !is_periodic(command) {
             self.record_unless_refused(command, &outcome, &digests, now_ms);
         } else if event.is_some() && matches!(command.kind, Some(Kind::RecordPops(_))) {
             self.audit(command, &outcome, &digests);
@@ -251,7 +253,7 @@ impl<S: Store> State<S> {
     }
 
     fn once(&self, command: &Command, now_ms: u64) -> Deduplication {
-        if is_lease(command) {
+        if is_periodic(command) {
             return Deduplication::First;
         }
         if command.request_id.is_empty() {
@@ -328,6 +330,7 @@ impl<S: Store> State<S> {
             Some(Kind::PutCap(cap)) => self.put_cap(cap, step),
             Some(Kind::DeleteCap(cap_id)) => self.delete_cap(cap_id, step),
             Some(Kind::LeaseCaps(report)) => self.lease_caps(report, now_ms, step),
+            Some(Kind::ClaimCdrs(claims)) => self.claim_cdrs(claims, now_ms),
             Some(Kind::EditDestinations(edit)) => self.edit_destinations(edit, step),
             Some(Kind::PutRole(role)) => self.put_role(role, step),
             Some(Kind::DeleteRole(role_id)) => self.delete_role(role_id, step),
@@ -478,6 +481,8 @@ impl Index {
             Cap::TABLE => drop(record::<Cap>(name, value)?),
             CapLedger::TABLE => drop(record::<CapLedger>(name, value)?),
             CapReport::TABLE => drop(record::<CapReport>(name, value)?),
+            cdr_claims::BestClaim::BYTE => drop(cdr_claims::BestClaim::decode(value).ok()?),
+            cdr_claims::FirstClaim::BYTE => self.cdr_claims += 1,
             DestinationRules::TABLE => drop(record::<DestinationRules>(name, value)?),
             CallingHabit::TABLE => drop(record::<CallingHabit>(name, value)?),
             NumberPolicy::TABLE => drop(record::<NumberPolicy>(name, value)?),
@@ -526,9 +531,9 @@ impl Index {
     }
 }
 
-/// Leases come each second and have a sequence of their own, so they are neither remembered nor audited.
-fn is_lease(command: &Command) -> bool {
-    matches!(command.kind, Some(Kind::LeaseCaps(_)))
+/// POPs send these all the time, and repeating one does no harm, so they are neither remembered nor audited.
+fn is_periodic(command: &Command) -> bool {
+    matches!(command.kind, Some(Kind::LeaseCaps(_) | Kind::ClaimCdrs(_)))
 }
 
 fn record<R: Record>(name: &[u8], value: &[u8]) -> Option<R> {

@@ -1,5 +1,6 @@
 //! `meshctl calls`
 
+pub(crate) mod export;
 mod find;
 mod ladder;
 
@@ -27,6 +28,8 @@ pub(crate) enum Call {
     },
     /// Find live or ended calls by number, SIP Call-ID or time
     Find(find::Find),
+    /// Print exactly one billable CDR for each call of a period, merged from all POPs
+    Export(export::Export),
     /// Show the SIP ladder diagram of both legs of a call, with its audio quality
     Ladder {
         /// Call id, SIP Call-ID of either leg, or a number (selects its newest call)
@@ -44,6 +47,7 @@ pub(crate) async fn run(command: Call, mesh: &Mesh, printer: &Printer) -> Result
     match command {
         Call::List { pop } => list(pop, mesh, printer).await,
         Call::Find(wanted) => find::run(wanted, mesh, printer).await,
+        Call::Export(export) => export::from_pops(&export, mesh, printer).await,
         Call::Ladder { call } => ladder::run(&call, mesh, printer).await,
         // Apps identify a call by its CallSid.
         Call::Show { call } => show(call.strip_prefix("CA").unwrap_or(&call), mesh, printer).await,

@@ -123,6 +123,10 @@ static TABLE: &[Row] = &[
     line("control.v1.Audit/EraseForApp", Own("register", "pops")),
     line("control.v1.Audit/List", Fixed("read", "audit/rows")),
     line(
+        "control.v1.Billing/Claim",
+        Named("register", of!(c::CdrClaims, |m| vec![format!("pops/{}", m.pop_id)])),
+    ),
+    line(
         "control.v1.Callers/Edit",
         Named("write", of!(c::EditCallersRequest, |m| vec![format!("calls/{}", m.tenant)])),
     ),

@@ -14,6 +14,11 @@ fn edit(subject: &str) -> c::EditDestinationsRequest {
     c::EditDestinationsRequest { edit, ..<_>::default() }
 }
 
+fn claims(id_bytes: usize) -> c::CdrClaims {
+    let claims = vec![c::CdrClaim { call_id: vec![7; id_bytes], ..<_>::default() }];
+    c::CdrClaims { pop_id: "fra1".into(), claims, wait_seconds: 60, ..<_>::default() }
+}
+
 /// It has talk, because a report that changes nothing is answered without the log.
 fn report(destination: &str) -> c::CapReport {
     let talk = c::CallingHabit { destination: destination.into(), ..<_>::default() };
@@ -44,6 +49,7 @@ pub(super) fn rows() -> Vec<Row> {
             report("DE"),
             report("Atlantis")
         ),
+        read!("Billing/Claim", Ok(()), "call_id", claims(16), claims(15)),
         write!("Caps/EditDestinations", GONE, "subject", edit("tenant/none"), edit("none")),
         read!(
             "Caps/ListDestinations",

@@ -8,7 +8,7 @@ use pop_sip::sip::Status;
 use proto::call::call_message::Kind;
 use proto::call::{CallBye, Media};
 use proto::id::{CallId, LegId, PopId, StreamId};
-use proto::time::{Duration, Instant};
+use proto::time::{Duration, Instant, earlier};
 
 use super::far_leg::SentReport;
 use super::leg::{FarMedia, Leg, Measurements, NegotiatedMedia};
@@ -61,6 +61,17 @@ pub(crate) struct Half {
     pub(crate) is_test: bool,
     /// The time since the last media of a lost peer. It holds only for the input that ends the call.
     pub(super) unbilled: Duration,
+    /// The current input came late, or while its peer or its other half was out of reach.
+    pub(super) is_interrupted: bool,
+    /// The times of its record come from a checkpoint that was held up.
+    pub(super) has_late_times: bool,
+    /// Another POP may have a record of its calls, because it has moved or may have.
+    pub(super) is_shared: bool,
+    /// When it was taken over from a lost POP.
+    pub(super) failed_over: Option<Instant>,
+    /// The last time at which it is known to have been here, once it has left.
+    pub(super) left: Instant,
+    pub(super) reported: super::interim::Reported,
     /// It has handed in its record and closed its leg.
     finished: bool,
     /// It is counted among those that transcode.
@@ -97,6 +108,12 @@ impl Half {
             failed_move: None,
             is_test: false,
             unbilled: Duration::ZERO,
+            is_interrupted: false,
+            has_late_times: false,
+            is_shared: false,
+            failed_over: None,
+            left: Instant::ZERO,
+            reported: [None; 3],
             finished: false,
             transcodes: false,
         };
@@ -113,6 +130,10 @@ impl Half {
     /// Returns whether other POPs keep its checkpoint once it is answered.
     pub(crate) fn is_guarded(&self) -> bool {
         !self.is_test && !self.is_screening()
+    }
+
+    pub(super) const fn is_finished(&self) -> bool {
+        self.finished
     }
 
     pub(crate) const fn is_on_hold(&self) -> bool {
@@ -281,6 +302,9 @@ impl Turn<'_> {
         if std::mem::replace(&mut self.half.finished, true) {
             return;
         }
+        let silent_since = self.half.leg.measured.silent_since;
+        let paused = self.resources.records.interruptions.find_pause(self.now);
+        self.half.left = earlier(silent_since, paused).unwrap_or(self.now);
         self.half.update_cost(self.resources);
         self.stop_transfer();
         self.leave_program();
@@ -304,7 +328,11 @@ impl Turn<'_> {
     }
 
     /// Sends the final message to the other half.
-    pub(crate) fn send_final(&mut self, kind: Kind) {
+    pub(crate) fn send_final(&mut self, mut kind: Kind) {
+        if let Kind::Bye(bye) = &mut kind {
+            bye.unix_ms = self.resources.router.unix_ms(self.now);
+            bye.is_late = self.may_be_late();
+        }
         if let Some(link) = self.half.link.take() {
             self.resources.send(&link, kind);
             self.resources.close_link(link);
@@ -406,8 +434,9 @@ impl Turn<'_> {
         if let Some(leg) = self.half.peer_leg {
             missing.insert(leg, LegSide::Out);
         }
-        let cdr = self.half.closed_record(self.resources.config.id.clone(), cause, status, ended);
-        self.hold_record(guarded_as, &cdr, true);
+        let mut cdr =
+            self.half.closed_record(self.resources.config.id.clone(), cause, status, ended);
+        self.hold_record(guarded_as, &mut cdr, true);
         // A peer that is out of reach here may still follow to the other POP.
         if cdr.is_billed_talk() && cause != EndCause::PeerVanished {
             self.hooks.withdraw_offer(guarded_as);

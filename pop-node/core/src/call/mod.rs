@@ -32,6 +32,7 @@ mod history;
 mod info;
 mod ingress;
 mod input;
+mod interim;
 mod leg;
 mod liveness;
 mod lookup;
@@ -77,12 +78,22 @@ pub use self::program::{
     ProgramSummary, SCREENING_PASSED, SCREENING_SECONDS_MAX, is_custom_header, reports_loss,
 };
 use crate::resources::{Begin, Refusal, Resources, Timing};
-pub use crate::resources::{CalledParty, Cdr, CdrRole, Details, EndCause};
+pub use crate::resources::{CalledParty, Cdr, CdrRole, Details, EndCause, Settlement};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
     Egress,
     Ingress,
+}
+
+impl Side {
+    /// Returns the role in the CDR of a call that has a program in place of another half.
+    const fn role_with_program(self) -> CdrRole {
+        match self {
+            Self::Egress => CdrRole::Local,
+            Self::Ingress => CdrRole::Ingress,
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -151,6 +162,7 @@ impl Call {
         hooks: &mut dyn TakeoverHooks,
         now: Instant,
     ) {
+        self.half.is_interrupted = self.is_moving() || self.is_orphan();
         let half = &mut self.half;
         if let Input::Sip(SipInput::Request { tx, flow, request }) = &input
             && flow.is_weaker_than(&half.leg.sip.flow)
@@ -171,7 +183,8 @@ impl Call {
         half.unbilled = Duration::ZERO;
         match &input {
             Input::Far(Kind::Bye(bye)) => {
-                half.unbilled = Duration::from_millis(bye.unbilled_ms.into())
+                half.unbilled = Duration::from_millis(bye.unbilled_ms.into());
+                half.is_interrupted |= bye.is_late || resources.was_held_up(bye.unix_ms, now);
             }
             Input::Media(MediaInput::FirstPacket) => half.leg.measured.note_first_packet(),
             Input::Media(MediaInput::BrowserKeys(keys)) => half.leg.media.set_keys(keys),

@@ -30,7 +30,8 @@ pub(crate) fn end_lost_half(
             .push(HeaderName::Reason, super::reason(Status::SERVICE_UNAVAILABLE, cause.name()));
         send_bye(bye, flow, &restored.trunk, resources, now);
     }
-    if let Some(kept) = restored.kept {
+    if let Some(mut kept) = restored.kept {
+        kept.record.details.is_end_estimated = true;
         kept.submit(cause, resources, now);
     }
     let RestoredHalf { name, record, far, codec, peer, program, .. } = restored;
@@ -42,6 +43,7 @@ pub(crate) fn end_lost_half(
     let mut cdr = record.close(resources.config.id.clone(), name.call_id, cause, Status::OK, now);
     cdr.moved_from = Some(from);
     cdr.peer = peer;
+    cdr.details.is_end_estimated = true;
     (cdr.role, cdr.codec_in, cdr.codec_out) = match (name.side, &cdr.peer) {
         (Side::Egress, _) if is_alone => (CdrRole::Local, Some(far.codec), Some(codec)),
         (Side::Ingress, _) if is_alone => (CdrRole::Ingress, Some(codec), Some(far.codec)),

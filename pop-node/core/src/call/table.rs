@@ -49,6 +49,7 @@ fn note_change(
     hooks: &mut dyn TakeoverHooks,
 ) -> Option<Entries> {
     call.half.update_cost(resources);
+    call.half.update_interim_cdrs(resources);
     call.update_browser(resources);
     let key = call.half.key;
     let answered = call.phase() == Phase::Answered && call.half.is_guarded();
@@ -158,6 +159,13 @@ impl Calls {
         if let Some(entries) = note_change(&mut call, resources, hooks) {
             self.reindex(key, Entries::default(), entries);
             self.calls.insert(key, call);
+        }
+    }
+
+    /// Notes that another POP may take this half over, or may have.
+    pub(crate) fn note_shared(&mut self, key: CallKey) {
+        if let Some(call) = self.calls.get_mut(&key) {
+            call.half.is_shared = true;
         }
     }
 

@@ -6,7 +6,7 @@ use proto::id::{CallId, PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
 use super::{Arrival, Half, Name};
-use crate::resources::{CallKey, Cdr, EndCause, Limits, Resources};
+use crate::resources::{CallKey, Cdr, EndCause, LATE_BYE_WINDOW, Limits, Resources};
 use crate::view::View;
 
 /// The interface from a half to the takeover logic that lets it outlive its POP.
@@ -48,6 +48,8 @@ pub(crate) trait TakeoverHooks {
     /// Returns whether a billable record of this half is provisional until its standbys have forgotten it.
     /// With `is_last` the leg ends, and they keep it until the record is safe at another POP.
     fn hold_record(&mut self, name: Name, call: CallId, is_last: bool, now: Instant) -> bool;
+    /// Returns whether a standby may have a checkpoint of this half, under this name or an earlier one.
+    fn has_checkpoints(&self, name: Name, key: CallKey, view: &View) -> bool;
     /// Notes whether the peer of a half has followed it to this POP.
     fn note_arrival(&mut self, arrived: Arrival);
     /// Asks that another POP try to reach a peer that answers nothing here.
@@ -77,10 +79,32 @@ impl Turn<'_> {
         self.resources.ids.spread(self.half.key, self.now, range)
     }
 
-    /// Makes a record provisional if the standbys of the half `name` could write it too.
-    pub(super) fn hold_record(&mut self, name: Name, cdr: &Cdr, is_last: bool) {
-        if cdr.is_billed_talk() && self.hooks.hold_record(name, cdr.call_id, is_last, self.now) {
+    /// Returns whether a party may have left the call some time ago, unnoticed because of a failure.
+    pub(super) fn may_be_late(&self) -> bool {
+        self.half.is_interrupted
+            || self.half.leg.measured.has_stopped(self.now)
+            || self.half.failed_over.is_some_and(|at| self.now.since(at) < LATE_BYE_WINDOW)
+            || self.resources.may_be_late(self.half.peer(), self.now)
+    }
+
+    /// Makes a record provisional if the standbys of the half `name` could write it too, and notes what merging
+    /// must know of it.
+    pub(super) fn hold_record(&mut self, name: Name, cdr: &mut Cdr, is_last: bool) {
+        if !cdr.is_billed_talk() {
+            return;
+        }
+        let half = &*self.half;
+        cdr.details.is_end_estimated = self.may_be_late()
+            || half.has_late_times
+            || half.is_shared && cdr.cause == EndCause::Shutdown;
+        let is_held = self.hooks.hold_record(name, cdr.call_id, is_last, self.now);
+        if is_held {
             self.resources.records.held.insert(cdr.call_id);
+        }
+        if !half.is_shared
+            && (is_held || !self.hooks.has_checkpoints(name, half.key, &self.resources.view))
+        {
+            self.resources.records.only_here.insert(cdr.call_id);
         }
     }
 

@@ -125,6 +125,11 @@ impl Pop {
         self.guard.expect_record_copies();
     }
 
+    /// This process has not run since `began`.
+    pub fn handle_pause(&mut self, began: Instant, now: Instant) {
+        self.resources.records.interruptions.note_pause(began, now);
+    }
+
     /// Takes the calls whose records the previous process has left provisional.
     pub fn recover_records(&mut self, calls: Vec<CallId>, now: Instant) {
         self.takeover().add_provisional(calls, now);

@@ -213,6 +213,9 @@ impl Pop {
             self.calls.lose_peer(&node, &mut self.resources, &mut self.guard, now);
         }
         let before = std::mem::replace(&mut self.resources.unseen_pops, unseen.clone());
+        for pop in before.difference(unseen) {
+            self.resources.records.interruptions.note_return(pop, now);
+        }
         for pop in unseen.difference(&before) {
             self.resources.note_unseen_holder(pop);
             self.calls.lose_callees(pop, &mut self.resources, &mut self.guard, now);
@@ -257,6 +260,7 @@ impl Pop {
                 if let Some(mut call) = key.and_then(|key| self.calls.take(key)) {
                     let measured = &mut call.half.leg.measured;
                     let was_steady = std::mem::replace(&mut measured.sends_media, is_steady);
+                    measured.stopped_at = (was_steady && !is_steady).then_some(now);
                     let may_have_moved = was_steady && !is_steady && self.guard.may_be_fenced(now);
                     measured.has_paused_without_lease = may_have_moved;
                     let is_due = may_have_moved && call.phase() == Phase::Answered;

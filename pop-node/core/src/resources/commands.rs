@@ -10,7 +10,7 @@ use proto::call::CallMessage;
 use proto::call::call_message::Kind;
 use proto::id::{CallId, PopId};
 
-use super::{CallerLookup, Cdr, InheritedAddresses};
+use super::{CallerLookup, Cdr, InheritedAddresses, Settlement};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Initiator {
@@ -97,11 +97,19 @@ pub enum PopCommand {
     Cdr(Box<Cdr>),
     /// Store and copy a billable record, but do not export it yet; see `Pop::expect_record_copies`.
     ProvisionalCdr(Box<Cdr>),
-    /// Export a provisional record, or discard it because another POP bills the call.
     SettleCdr {
         call: CallId,
-        is_exported: bool,
+        settlement: Settlement,
     },
+    /// A call has begun, was answered, or has moved here: keep this record until its billable CDR replaces it.
+    InterimCdr(Box<Cdr>),
+    /// The call of an interim record is no longer here, and gets no CDR here. Keep the record for merging.
+    CloseInterimCdr {
+        call: CallId,
+        ended: proto::time::Instant,
+    },
+    /// Keep this record for merging: nobody has taken the call over from its lost POP.
+    PartialCdr(Box<Cdr>),
     /// Listen for SIP at the addresses of a lost POP, too; report failure with `handle_not_inherited`.
     Inherit(InheritedAddresses),
     /// Stop listening at the addresses of another POP.
@@ -254,7 +262,10 @@ impl fmt::Debug for PopCommand {
             Self::LookUpCaller(_) => f.write_str("LookUpCaller"),
             Self::Cdr(cdr) => write!(f, "Cdr({cdr:?})"),
             Self::ProvisionalCdr(cdr) => write!(f, "ProvisionalCdr({cdr:?})"),
-            Self::SettleCdr { call, is_exported } => write!(f, "SettleCdr({call}, {is_exported})"),
+            Self::SettleCdr { call, settlement } => write!(f, "SettleCdr({call}, {settlement:?})"),
+            Self::InterimCdr(cdr) => write!(f, "InterimCdr({cdr:?})"),
+            Self::CloseInterimCdr { call, ended } => write!(f, "CloseInterimCdr({call}, {ended})"),
+            Self::PartialCdr(cdr) => write!(f, "PartialCdr({cdr:?})"),
             Self::Notice(notice) => write!(f, "Notice({notice:?})"),
             Self::Inherit(heritage) => write!(f, "Inherit({})", heritage.pop),
             Self::Disinherit(heritage) => write!(f, "Disinherit({})", heritage.pop),

@@ -54,9 +54,9 @@ use proto::e164::E164;
 use proto::id::{CallId, PopId, TrunkId};
 use proto::time::Instant;
 pub use records::{
-    CallTimeline, CalledParty, Cdr, CdrRole, Details, EndCause, LegSide, LegTimeline,
+    CallTimeline, CalledParty, Cdr, CdrRole, Details, EndCause, LegSide, LegTimeline, Settlement,
 };
-pub(crate) use records::{Record, sip_side};
+pub(crate) use records::{LATE_BYE_WINDOW, Record, sip_side};
 pub use tls::{TlsPeer, TlsSummary};
 
 use self::ids::Ids;
@@ -299,7 +299,8 @@ impl Resources {
             }
             self.notice(Notice::Fraud(alarm));
         }
-        for cdr in self.records.take_ready() {
+        for mut cdr in self.records.take_ready() {
+            self.records.note_final(&mut cdr);
             self.counters.cdrs += 1;
             cdr.measure_trunk(self);
             self.log_outcome(&cdr);
@@ -313,9 +314,11 @@ impl Resources {
     }
 
     /// Has a provisional CDR exported or discarded. One that still waits for its reports is exported then.
-    pub(crate) fn settle_record(&mut self, call: CallId, is_exported: bool) {
+    pub(crate) fn settle_record(&mut self, call: CallId, settlement: Settlement) {
         if !self.records.held.remove(&call) {
-            self.commands.push_back(PopCommand::SettleCdr { call, is_exported });
+            self.commands.push_back(PopCommand::SettleCdr { call, settlement });
+        } else if settlement != Settlement::Confirmed {
+            self.records.only_here.remove(&call);
         }
     }
 

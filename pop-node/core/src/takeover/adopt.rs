@@ -267,13 +267,16 @@ impl Takeover<'_> {
         let guard = &mut self.guard;
         let view = &self.resources.view;
         let mut lost = Vec::new();
+        let mut new = Vec::new();
         guard.retain(|owner, held| {
             if !is_lost(view, &owner.pop, owner.epoch) {
                 return true;
             }
             lost.push(owner.clone());
+            new.extend(held.lost.is_none().then(|| owner.clone()));
             now.since(*held.lost.get_or_insert(now)) < forget
         });
+        guard.unclaimed.watch(new, now);
         lost
     }
 

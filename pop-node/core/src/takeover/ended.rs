@@ -16,7 +16,7 @@ use super::own::StandbyState;
 use super::provisional::PROVISIONAL_TIMEOUT;
 use super::{Takeover, TakeoverState};
 use crate::call::Name;
-use crate::resources::{CallKey, is_lost};
+use crate::resources::{CallKey, Settlement, is_lost};
 
 /// Standbys forget the call after this in any case: the record that they would write grows ever longer.
 const RECORD_COPY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -141,15 +141,15 @@ impl Takeover<'_> {
         let (is_confirmed, key) = (half.standbys.is_empty(), half.key);
         if is_confirmed && self.guard.list_obsolete(&self.resources.view).all(|other| other != key)
         {
-            self.export_ended(name);
+            self.export_ended(name, Settlement::Confirmed);
         }
     }
 
-    fn export_ended(&mut self, name: Name) {
+    fn export_ended(&mut self, name: Name, settlement: Settlement) {
         let ended = &mut self.guard.ended;
         for call in ended.halves.remove(&name).into_iter().flat_map(|half| half.calls) {
             ended.uncopied.remove(&call);
-            self.resources.settle_record(call, true);
+            self.resources.settle_record(call, settlement);
         }
     }
 
@@ -176,12 +176,14 @@ impl Takeover<'_> {
             let is_held = obsolete.contains(&half.key);
             half.reviews += u8::from(is_in_mesh && !is_held);
             let is_confirmed = half.standbys.is_empty() && !is_held;
-            if is_confirmed || half.reviews > REVIEWS_MAX || age >= PROVISIONAL_TIMEOUT {
-                settled.push(*name);
+            if is_confirmed {
+                settled.push((*name, Settlement::Confirmed));
+            } else if half.reviews > REVIEWS_MAX || age >= PROVISIONAL_TIMEOUT {
+                settled.push((*name, Settlement::Unconfirmed));
             }
         }
         uncopied.into_iter().for_each(|name| self.guard.announce_end(name));
-        settled.into_iter().for_each(|name| self.export_ended(name));
+        settled.into_iter().for_each(|(name, settlement)| self.export_ended(name, settlement));
     }
 
     /// A POP that most sites reach is not fenced, whatever has become of the control plane.

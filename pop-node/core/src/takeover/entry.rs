@@ -61,6 +61,7 @@ impl<'a> Takeover<'a> {
         self.review_ended(now);
         self.query_provisional(now);
         self.send_prepared(now);
+        self.record_unclaimed(now);
         self.feed(now);
     }
 
@@ -151,8 +152,12 @@ impl<'a> Takeover<'a> {
         };
         let leaving = self.calls.iter().filter(|(key, _)| !retained.contains(key));
         let calls: Vec<(CallKey, bool)> = leaving.map(|(key, call)| (*key, kept(call))).collect();
+        self.record_all_unclaimed();
         self.guard.held.clear();
         self.guard.unguarded_legs.forget_held();
+        for key in Vec::from_iter(self.calls.iter().map(|(key, _)| *key)) {
+            self.calls.note_shared(key);
+        }
         // The links may have outlasted the pause. Only a new stream makes their POPs send the checkpoints again.
         for stream in std::mem::take(&mut self.guard.incoming).into_keys() {
             self.resources.close_stream(stream);
@@ -197,6 +202,7 @@ impl TakeoverState {
             self.claims.deadline(),
             self.ended.deadline(),
             self.provisional.deadline(),
+            self.unclaimed.deadline(),
             self.partitions.deadline,
             self.unguarded_legs.deadline(),
             self.declines.deadline(),
@@ -300,6 +306,11 @@ impl TakeoverHooks for TakeoverState {
 
     fn hold_record(&mut self, name: Name, call: CallId, is_last: bool, now: Instant) -> bool {
         self.add_ended(name, call, is_last, now)
+    }
+
+    fn has_checkpoints(&self, name: Name, key: CallKey, view: &View) -> bool {
+        self.own.get(&name).is_some_and(|own| !own.standbys.is_empty())
+            || self.list_obsolete(view).any(|obsolete| obsolete == key)
     }
 
     fn note_arrival(&mut self, arrived: Arrival) {

@@ -199,6 +199,7 @@ impl Takeover<'_> {
             standbys: list(&own.standbys),
             version: own.version,
             now_ms: now.as_millis(),
+            unix_ms: self.resources.router.unix_ms(now),
             ..checkpoint
         };
         if let Some(encoded) = changed.get(&own.key()) {
@@ -270,6 +271,7 @@ impl Takeover<'_> {
         for half in [name, name.other()] {
             if let Some(own) = self.guard.own.get_mut(&half) {
                 own.offered_to.insert(stream.peer.clone());
+                self.calls.note_shared(own.key());
             }
         }
         Some(stream.peer)

@@ -13,7 +13,7 @@ use super::drain::REOFFER_DELAY;
 use super::feed::send_guard_message;
 use super::{Owner, Takeover};
 use crate::call::{
-    Arrival, Input, NO_MEDIA, Name, RestoredHalf, TakeoverHooks as _, TakeoverInput,
+    Arrival, Input, NO_MEDIA, Name, RestoredHalf, Side, TakeoverHooks as _, TakeoverInput,
 };
 use crate::resources::{CallKey, Refusal};
 
@@ -49,6 +49,11 @@ impl Takeover<'_> {
             || self.known_owner(name).is_some_and(|known| *known != from)
         {
             self.resources.counters.refuse(Refusal::FalseClaim);
+            return self.answer_handover(&from, name, Status::NOT_FOUND);
+        }
+        // Two POPs that offer each other their halves of one call would swap them, and neither would find the other
+        // half again. So the call comes together at its inbound POP.
+        if name.side == Side::Ingress && self.guard.is_offered(name.other()) {
             return self.answer_handover(&from, name, Status::NOT_FOUND);
         }
         let existing = self.half(name.other());

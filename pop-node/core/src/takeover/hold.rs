@@ -135,17 +135,21 @@ impl Takeover<'_> {
         stream: &CallStream,
         pop: PopId,
         epoch: Epoch,
-        bytes: Vec<u8>,
+        mut bytes: Vec<u8>,
         now: Instant,
     ) {
         let checkpoint = Checkpoint::decode(bytes.as_slice()).unwrap_or_default();
         let half = checkpoint.half.clone();
         let version = checkpoint.version;
+        let is_too_long = bytes.len() > bytes_max(&checkpoint);
+        if self.resources.was_held_up(checkpoint.unix_ms, now) {
+            // Protobuf merges messages that are concatenated.
+            bytes.extend(Checkpoint { is_late: true, ..Checkpoint::default() }.encode_to_vec());
+        }
         let bytes = Bytes::from(bytes);
-        let limit = bytes_max(&checkpoint);
         let refused = match RestoredHalf::read(checkpoint, now) {
             None => Err(Refusal::BadCheckpoint),
-            Some(_) if bytes.len() > limit => Err(Refusal::CheckpointTooLong),
+            Some(_) if is_too_long => Err(Refusal::CheckpointTooLong),
             Some(restored) => {
                 let owner = Owner { name: restored.name, pop, epoch };
                 self.find_slot(&owner).map(|slot| (owner, slot)).ok_or(Refusal::Overload)

@@ -45,6 +45,7 @@ mod retain;
 mod shares;
 mod slices;
 mod stop;
+mod unclaimed;
 mod unguarded;
 
 use std::collections::hash_map::DefaultHasher;
@@ -211,6 +212,7 @@ pub(crate) struct TakeoverState {
     passed_on: BTreeSet<Name>,
     ended: ended::Ended,
     provisional: provisional::Provisional,
+    unclaimed: unclaimed::Unclaimed,
     partitions: partition::Partitions,
     same_side: retain::SameSide,
     unguarded_legs: unguarded::UnguardedLegs,

@@ -16,7 +16,7 @@ use proto::time::{Duration, Instant};
 
 use super::Takeover;
 use crate::call::{Call, Half, Input, Name, Phase, Side, TakeoverInput};
-use crate::resources::{CallKey, CdrRole, Link, Resources};
+use crate::resources::{CallKey, CdrRole, Link, Resources, Settlement};
 
 /// No CDR stays provisional for longer.
 pub(super) const PROVISIONAL_TIMEOUT: Duration = Duration::from_secs(300);
@@ -142,7 +142,7 @@ impl Takeover<'_> {
             let is_cleared = is_current && others.iter().all(|pop| cdr.cleared_by.contains(pop));
             let is_exported = is_cleared || cdr.until <= now;
             if is_exported && cdr.has_cdr {
-                resources.settle_record(*call, true);
+                resources.settle_record(*call, Settlement::Unconfirmed);
             }
             let ended = cdr.unguarded_until.take_if(|until| is_exported || *until <= now);
             confirmed.extend(ended.map(|_| *call));
@@ -184,7 +184,7 @@ impl Takeover<'_> {
         self.resources.records.billed.remove(&discarded);
         for call in discarded {
             self.resources.counters.cdrs_discarded += 1;
-            self.resources.settle_record(call, false);
+            self.resources.settle_record(call, Settlement::Discarded);
         }
         for key in self.find_halves_of(&moved) {
             self.deliver(key, Input::Takeover(TakeoverInput::Moved), now);

@@ -73,6 +73,7 @@ pub fn start(
                 Some(About::Legs(about)) => {
                     history::on_legs(about, eraser.data_dir(), &signaling, clock).await
                 }
+                Some(About::Cdrs(about)) => history::on_cdrs(about, eraser.data_dir()).await,
                 Some(About::Trace(about)) => history::on_trace(about, &signaling, clock).await,
                 Some(About::Facts(about)) => crate::facts::ask(&gatherer, about).await,
                 Some(About::Route(request)) => route::explain(request, &signaling).await,

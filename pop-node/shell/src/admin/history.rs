@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use pop_core::history::{Direction, LegHistory, Search, Step, Tally, TraceOrder};
 use pop_core::pop::Pop;
 use proto::control::{
-    Erasure, LegsQuestion, PopAnswer, TenantErasure, TraceQuestion, TrunkQuestion,
+    CdrsQuestion, Erasure, LegsQuestion, PopAnswer, TenantErasure, TraceQuestion, TrunkQuestion,
 };
 use proto::e164::E164;
 use proto::id::{PopId, TrunkId};
@@ -137,6 +137,11 @@ pub(super) async fn on_sources(signaling: &StatusSender, clock: Clock) -> Answer
         })
     });
     Ok(to_answer(&sources.collect()))
+}
+
+pub(super) async fn on_cdrs(about: CdrsQuestion, data_dir: PathBuf) -> Answer {
+    let page = tokio::task::spawn_blocking(move || cdr::export::read_page(&data_dir, &about));
+    Ok(to_answer(&json!(page.await.map_err(|error| error.to_string())??)))
 }
 
 pub(super) async fn on_legs(

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use pop_core::billing::line::price;
 use pop_core::pop::{CandidateReport, Refusal, RouteAnswer, RouteQuery};
 use pop_core::route::{CANDIDATES_MAX, LeftOut, RankedTrunk};
 use proto::control::{ExplainRouteRequest, PopAnswer, RoutePolicy};
@@ -11,7 +12,6 @@ use serde_json::json;
 use tokio::sync::mpsc;
 
 use super::ask::ask;
-use crate::cdr::price;
 use crate::clock::rfc3339;
 use crate::signaling::StatusRequest;
 
@@ -52,7 +52,7 @@ fn render_answer(answer: &RouteAnswer) -> PopAnswer {
             "trunk": trunk.to_string(),
             "pop": pop.as_str(),
             "sent": sent,
-            "price": ranked.rate.as_ref().map(|rate| price::to_json(rate, Some(length))),
+            "price": ranked.rate.as_ref().map(|rate| price(rate, Some(length))),
             "health": prospect.health.as_ref().map(|health| health.state.name()),
             "below_floor": ranked.shortfall.is_some(),
             "why": why,

@@ -1,6 +1,7 @@
 //! A call record as a line of JSON.
 
 use app_core::call_params::describe_check;
+use pop_core::billing::line::price;
 use pop_core::call::Cdr;
 use pop_media::codec::Codec;
 use proto::call::SipSide;
@@ -8,7 +9,7 @@ use proto::e164::E164;
 use proto::id::{PopId, TrunkId};
 use serde::Serialize;
 
-use super::{price, role};
+use super::role;
 use crate::clock::{Clock, rfc3339};
 use crate::json::object;
 use crate::quality;
@@ -27,6 +28,7 @@ pub(super) fn write(cdr: &Cdr, clock: &Clock) -> String {
 fn describe(cdr: &Cdr, clock: &Clock) -> impl Serialize {
     let wall = |at| rfc3339(clock.wall(at));
     let details = &cdr.details;
+    let talked = cdr.answered.map(|at| cdr.ended.since(at));
     object! {
         // Erasure expects it before those of SIP.
         call_id: cdr.call_id.to_string(),
@@ -41,14 +43,14 @@ fn describe(cdr: &Cdr, clock: &Clock) -> impl Serialize {
         ringing: cdr.ringing.map(wall),
         answered: cdr.answered.map(wall),
         ended: wall(cdr.ended),
-        talk_seconds: cdr.answered.map(|at| cdr.ended.since(at).as_secs_f64()),
+        talk_seconds: talked.map(|talked| talked.as_secs_f64()),
         cause: cdr.cause.name(),
         status: cdr.status,
         q850: cdr.q850(),
         withheld: details.withheld,
         sip_in: details.side_in.as_ref().map(side),
         sip_out: details.side_out.as_ref().map(side),
-        price: price::of_call(cdr),
+        price: details.rate.as_ref().map(|rate| price(rate, talked)),
         attempts: cdr.attempts,
         moved_from: cdr.moved_from.as_ref().map(PopId::as_str),
         codec_in: cdr.codec_in.map(Codec::name),
@@ -70,6 +72,8 @@ fn describe(cdr: &Cdr, clock: &Clock) -> impl Serialize {
         moved: details.moved_without_media.then(|| object! { moved_without_media: true }),
         #[serde(flatten)]
         lost: details.lacks_checkpoint.then(|| object! { ingress_lost: true }),
+        #[serde(flatten)]
+        estimated: details.is_end_estimated.then(|| object! { end_estimated: true }),
         #[serde(flatten)]
         check: details.check.as_deref().map(describe_check),
     }

@@ -1,74 +1,45 @@
 //! Call records: one JSON object per line in `data_dir/cdr.jsonl`, and an event for the outbox.
 //!
-//! A thread of its own writes, so that a slow disk delays no call. A record that cannot be
-//! written goes to the log as a whole: it is money. Numbers stand in full here and in the copies;
-//! the file is readable by its owner and group only.
+//! A thread of its own writes, so that a slow disk delays no call. Numbers stand in full here and in the copies;
+//! the files are readable by their owner and group only.
 
+mod claims;
 mod copies;
+mod disk;
+pub(crate) mod export;
 mod failures;
+mod files;
+mod journal;
 mod line;
-pub(crate) mod price;
-mod provisional;
 pub(crate) mod retention;
 pub(crate) mod search;
 mod store;
 
-use std::fs::OpenOptions;
-use std::io::{self, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::io;
 use std::path::Path;
-use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::PoisonError;
+use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use app_core::call_params::describe_check;
-use pop_core::call::{Cdr, CdrRole};
+use pop_core::call::{Cdr, CdrRole, Settlement};
 use pop_core::caps::Alarm;
 use proto::e164::E164;
 use proto::id::{CallId, PopId};
+use proto::time::Instant;
 use serde_json::json;
-use tokio::sync::oneshot;
 
+pub use self::claims::Claims;
 pub use self::copies::{Copies, PendingCopy};
+use self::disk::{Decisions, Disk, Ending, Entry, QUEUE_MAX};
 use self::failures::Failures;
-use self::provisional::{Journal, Record};
+use self::files::append;
 use crate::clock::{Clock, rfc3339};
 use crate::drops::{Drops, Reason};
 use crate::outbox::{CALL_EGRESS_ENDED, CALL_ENDED, Event, FRAUD_ALARM, Outbox};
 
-/// Up to this many entries may wait for the disk, two for most calls: ten seconds of the busiest POP.
-const QUEUE_MAX: usize = 8_192;
-/// Up to this many decisions on provisional records wait beside that queue, so that they displace no record.
-const SETTLED_MAX: usize = 65_536;
-/// Up to this many records are written at once.
-const BATCH_MAX: usize = 1_024;
-/// Records gather this long after a sync, so that a busy POP does not sync for each call.
-const BATCH_DELAY: Duration = Duration::from_millis(20);
-
-enum Entry {
-    /// A record, and the events that an outbox or an app wants.
-    Final {
-        line: String,
-        events: [Option<Event>; 2],
-    },
-    /// `on_disk` is dropped once the record is synced.
-    Provisional {
-        call: CallId,
-        record: Record,
-        for_app: Option<Event>,
-        on_disk: oneshot::Sender<()>,
-    },
-    Settled {
-        call: CallId,
-        is_exported: bool,
-    },
-    /// Makes the thread look at the settlements.
-    Wake,
-}
-
-/// `Entry::Settled` for each decision that the thread has not taken yet.
-type Settlements = Arc<Mutex<Vec<Entry>>>;
+/// Up to this many decisions wait beside the queue, so that they displace no record.
+const DECISIONS_MAX: usize = 65_536;
 
 pub struct Writer {
     queue: Option<SyncSender<Entry>>,
@@ -78,21 +49,20 @@ pub struct Writer {
     drops: Drops,
     failures: Failures,
     recovered: Vec<CallId>,
-    settled: Settlements,
+    decisions: Decisions,
+    claims: Claims,
 }
 
 impl Writer {
     pub fn start(data_dir: &Path, clock: Clock, drops: Drops, outbox: Outbox) -> io::Result<Self> {
-        let path = data_dir.join("cdr.jsonl");
-        let journal = Journal::open(data_dir);
-        let recovered = journal.calls();
-        let (queue, records) = sync_channel(QUEUE_MAX);
-        let settled = Settlements::default();
+        let claims = Claims::new(data_dir, drops.clone(), outbox.clone());
+        let disk = Disk::open(data_dir, claims.clone(), drops.clone(), outbox.clone());
+        let recovered = disk.provisional_calls();
+        let (queue, entries) = sync_channel(QUEUE_MAX);
+        let decisions = Decisions::default();
         let thread = std::thread::Builder::new().name("cdr".into()).spawn({
-            let settled = settled.clone();
-            let drops = drops.clone();
-            let outbox = outbox.clone();
-            move || write_all(&path, &records, &settled, journal, &drops, &outbox)
+            let decisions = decisions.clone();
+            move || disk.run(&entries, &decisions)
         })?;
         Ok(Self {
             queue: Some(queue),
@@ -102,8 +72,13 @@ impl Writer {
             drops,
             failures: Failures::default(),
             recovered,
-            settled,
+            decisions,
+            claims,
         })
+    }
+
+    pub fn claims(&self) -> Claims {
+        self.claims.clone()
     }
 
     /// Returns the calls whose records the previous process has left provisional.
@@ -115,39 +90,68 @@ impl Writer {
     pub fn write(&mut self, cdr: &Cdr, is_provisional: bool) -> Option<PendingCopy> {
         self.failures.log(cdr);
         let line = line::write(cdr, &self.clock);
-        let mut copy =
-            (cdr.role != CdrRole::Egress).then(|| PendingCopy::new(cdr.call_id, line.clone()));
-        // An app does not wait: it bills nothing, and a dialler needs to know at once.
-        let for_app = self.event_for_app(cdr);
-        let entry = match copy.as_mut().filter(|_| is_provisional) {
-            Some(copy) => Entry::Provisional {
-                call: cdr.call_id,
-                record: Record { line, ended: self.clock.wall(cdr.ended) },
-                for_app,
-                on_disk: copy.await_own_disk(),
-            },
-            None => Entry::Final { events: [self.event(cdr, line.trim_end()), for_app], line },
-        };
-        if let Some(queue) = &self.queue
-            && let Err(TrySendError::Full(entry) | TrySendError::Disconnected(entry)) =
-                queue.try_send(entry)
-            && let Entry::Final { line, .. }
-            | Entry::Provisional { record: Record { line, .. }, .. } = entry
-        {
-            lost(&line, &self.drops);
+        if cdr.role == CdrRole::Egress {
+            let event = self.egress_event(cdr, line.trim_end());
+            self.enqueue(Entry::Unbilled { line: Some(line), event });
+            return None;
         }
-        copy
+        let mut copy = PendingCopy::new(cdr.call_id, line.clone());
+        let at = self.clock.wall(cdr.ended);
+        self.enqueue(Entry::Billable {
+            call: cdr.call_id,
+            line,
+            ending: Ending { at, is_only_record: cdr.details.is_only_record },
+            // An app does not wait: it bills nothing, and a dialler needs to know at once.
+            for_app: self.event_for_app(cdr),
+            on_disk: is_provisional.then(|| copy.await_own_disk()),
+        });
+        Some(copy)
+    }
+
+    pub fn write_interim(&self, cdr: &Cdr) {
+        self.enqueue(Entry::Interim { call: cdr.call_id, line: line::write(cdr, &self.clock) });
+    }
+
+    pub fn close_interim(&self, call: CallId, ended: Instant) {
+        self.enqueue(Entry::Closed { call, ended: Some(self.clock.wall(ended)) });
+    }
+
+    pub fn write_partial(&self, cdr: &Cdr) {
+        self.enqueue(Entry::Partial { line: line::write(cdr, &self.clock) });
     }
 
     /// Exports or discards a provisional record.
-    pub fn settle(&mut self, call: CallId, is_exported: bool) {
-        let mut settled = self.settled.lock().unwrap_or_else(PoisonError::into_inner);
-        if settled.len() >= SETTLED_MAX {
+    pub fn settle(&self, call: CallId, settlement: Settlement) {
+        self.decide(Entry::Settled { call, settlement });
+    }
+
+    fn enqueue(&self, entry: Entry) {
+        let Some(Err(TrySendError::Full(entry) | TrySendError::Disconnected(entry))) =
+            self.queue.as_ref().map(|queue| queue.try_send(entry))
+        else {
+            return;
+        };
+        match entry {
+            Entry::Billable { call, line, .. } => {
+                files::log_lost(&line, &self.drops);
+                self.decide(Entry::Closed { call, ended: None });
+            }
+            Entry::Unbilled { line: Some(line), .. } | Entry::Partial { line } => {
+                files::log_lost(&line, &self.drops);
+            }
+            Entry::Closed { .. } => self.decide(entry),
+            _ => self.drops.count(Reason::CdrNotWritten),
+        }
+    }
+
+    fn decide(&self, decision: Entry) {
+        let mut decisions = self.decisions.lock().unwrap_or_else(PoisonError::into_inner);
+        if decisions.len() >= DECISIONS_MAX {
             // Its record is exported when the process ends or the next one starts.
             return self.drops.count(Reason::CdrNotWritten);
         }
-        settled.push(Entry::Settled { call, is_exported });
-        if let Some(queue) = self.queue.as_ref().filter(|_| settled.len() == 1) {
+        decisions.push(decision);
+        if let Some(queue) = self.queue.as_ref().filter(|_| decisions.len() == 1) {
             // A full queue wakes the thread by itself.
             let _ = queue.try_send(Entry::Wake);
         }
@@ -155,9 +159,9 @@ impl Writer {
 
     /// Hands an alarm to the outbox. It has no line among the records.
     pub fn write_alarm(&self, alarm: &Alarm, pop: &PopId) {
-        let Some(queue) = self.queue.as_ref().filter(|_| self.outbox.wants(FRAUD_ALARM)) else {
+        if !self.outbox.wants(FRAUD_ALARM) {
             return;
-        };
+        }
         let data = json!({
             "kind": alarm.kind.name(), "subject": alarm.subject, "about": alarm.about,
             "stops_calls": alarm.stops_calls, "pop": pop.as_str(),
@@ -165,9 +169,7 @@ impl Writer {
         let now = self.clock.now();
         let id = format!("alarm-{pop}-{}", now.as_nanos());
         let event = Some(Event::new(FRAUD_ALARM, id, self.clock.wall(now), &data.to_string()));
-        if queue.try_send(Entry::Final { line: String::new(), events: [event, None] }).is_err() {
-            self.drops.count(Reason::CdrNotWritten);
-        }
+        self.enqueue(Entry::Unbilled { line: None, event });
     }
 
     pub fn outbox(&self) -> &Outbox {
@@ -176,7 +178,7 @@ impl Writer {
 
     /// Leaves out what is the operator's, such as trunks and prices, and a withheld number.
     fn event_for_app(&self, cdr: &Cdr) -> Option<Event> {
-        let app = cdr.details.app.as_deref().filter(|_| cdr.role != CdrRole::Egress)?;
+        let app = cdr.details.app.as_deref()?;
         let apps =
             Some(self.outbox.find_subscribers(Some(app), None)).filter(|all| !all.is_empty())?;
         let wall = |at| rfc3339(self.clock.wall(at));
@@ -206,16 +208,10 @@ impl Writer {
         )
     }
 
-    /// The record to bill has the id of its call, so a second one after a takeover counts as a double.
-    fn event(&self, cdr: &Cdr, json: &str) -> Option<Event> {
-        let is_billed = cdr.role != CdrRole::Egress;
-        let kind = if is_billed { CALL_ENDED } else { CALL_EGRESS_ENDED };
-        self.outbox.wants(kind).then(|| {
-            let id = match is_billed {
-                true => cdr.call_id.to_string(),
-                false => format!("{}-{}-{}", cdr.call_id, cdr.pop, cdr.started.as_nanos()),
-            };
-            Event::new(kind, id, self.clock.wall(cdr.ended), json)
+    fn egress_event(&self, cdr: &Cdr, json: &str) -> Option<Event> {
+        self.outbox.wants(CALL_EGRESS_ENDED).then(|| {
+            let id = format!("{}-{}-{}", cdr.call_id, cdr.pop, cdr.started.as_nanos());
+            Event::new(CALL_EGRESS_ENDED, id, self.clock.wall(cdr.ended), json)
         })
     }
 }
@@ -228,112 +224,6 @@ impl Drop for Writer {
             // It cannot panic: nothing to report.
             let _ = thread.join();
         }
-    }
-}
-
-fn lost(record: &str, drops: &Drops) {
-    drops.count(Reason::CdrNotWritten);
-    tracing::error!(cdr = record.trim_end(), "a call record was not written");
-}
-
-/// Takes what waits, writes and syncs it at once, and looks at the path again each time: a renamed
-/// file (logrotate) is followed by a new one.
-fn write_all(
-    path: &Path,
-    records: &Receiver<Entry>,
-    settled: &Settlements,
-    mut journal: Journal,
-    drops: &Drops,
-    outbox: &Outbox,
-) {
-    let lock = || settled.lock().unwrap_or_else(PoisonError::into_inner);
-    let take_settled = || std::mem::take(&mut *lock());
-    let has_settled = || !lock().is_empty();
-    while let Some(first) = has_settled().then_some(Entry::Wake).or_else(|| records.recv().ok()) {
-        // The record of each decision is in the queue by now, and is written before it.
-        let decisions = take_settled();
-        let count = if decisions.is_empty() { BATCH_MAX } else { QUEUE_MAX };
-        let mut batch: Vec<Entry> =
-            std::iter::once(first).chain(records.try_iter().take(count)).collect();
-        let is_full = batch.len() > BATCH_MAX;
-        batch.extend(decisions);
-        write_batch(path, batch, &mut journal, drops, outbox);
-        if !is_full {
-            std::thread::sleep(BATCH_DELAY);
-        }
-    }
-    write_batch(path, take_settled(), &mut journal, drops, outbox);
-    // This POP may never start again.
-    let rest = journal.calls().into_iter().map(|call| Entry::Settled { call, is_exported: true });
-    write_batch(path, rest.collect(), &mut journal, drops, outbox);
-}
-
-fn write_batch(
-    path: &Path,
-    batch: Vec<Entry>,
-    journal: &mut Journal,
-    drops: &Drops,
-    outbox: &Outbox,
-) {
-    let mut lines = Vec::new();
-    let mut events = Vec::new();
-    let mut awaiting_disk = Vec::new();
-    for entry in batch {
-        match entry {
-            Entry::Final { line, events: own } => {
-                lines.extend(Some(line).filter(|line| !line.is_empty()));
-                events.extend(own.into_iter().flatten());
-            }
-            Entry::Provisional { call, record, for_app, on_disk } => {
-                journal.add(call, record);
-                events.extend(for_app);
-                awaiting_disk.push(on_disk);
-            }
-            Entry::Settled { call, is_exported } => match journal.take(call) {
-                Some(Record { line, ended }) if is_exported => {
-                    let event = || Event::new(CALL_ENDED, call.to_string(), ended, line.trim_end());
-                    events.extend(outbox.wants(CALL_ENDED).then(event));
-                    lines.push(line);
-                }
-                Some(_) => {
-                    tracing::info!(%call, "another POP bills this call: discarded our record")
-                }
-                None => {}
-            },
-            Entry::Wake => {}
-        }
-    }
-    journal.sync_added();
-    drop(awaiting_disk);
-    // The events go first, so that a crash leaves no record in the file that the outbox has not seen.
-    outbox.store(&events);
-    if !lines.is_empty()
-        && let Err(error) = append(path, lines.concat().as_bytes())
-    {
-        tracing::error!(path = %path.display(), %error, "cannot write call records");
-        lines.iter().for_each(|record| lost(record, drops));
-    }
-    journal.write_settled();
-}
-
-/// Returns when the lines are on disk.
-fn append(path: &Path, lines: &[u8]) -> io::Result<()> {
-    let mut file =
-        OpenOptions::new().create(true).read(true).append(true).mode(0o640).open(path)?;
-    let mut last = *b"\n";
-    match file.metadata()?.len().checked_sub(1) {
-        Some(end) => _ = file.read_at(&mut last, end)?,
-        None => mesh_host::durable::sync_name(path)?,
-    }
-    if last != *b"\n" {
-        // A crash tore the last line, which must not spoil the next.
-        file.write_all(b"\n")?;
-    }
-    file.write_all(lines)?;
-    match file.sync_data() {
-        // The path may lead to a pipe or a device.
-        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
-        synced => synced,
     }
 }
 
@@ -352,7 +242,6 @@ mod tests {
     use pop_media::codec::Codec;
     use pop_media::media::QualityReport;
     use proto::id::TrunkId;
-    use proto::time::Instant;
     use serde_json::Value;
 
     use super::*;
@@ -435,13 +324,41 @@ mod tests {
 
         let mut writer = start(restarted.path());
         assert_eq!(writer.take_recovered(), calls);
-        writer.settle(calls[0], false);
-        writer.settle(calls[1], true);
-        writer.settle(calls[1], true);
+        writer.settle(calls[0], Settlement::Discarded);
+        writer.settle(calls[1], Settlement::Confirmed);
+        writer.settle(calls[1], Settlement::Confirmed);
         drop(writer);
         let text = std::fs::read_to_string(restarted.path().join("cdr.jsonl")).unwrap();
         assert_eq!(calls.map(|call| text.matches(&call.to_string()).count()), [0, 1, 1]);
         assert!(!to.exists());
+        let partial = std::fs::read_to_string(restarted.path().join("partial.jsonl")).unwrap();
+        assert!(partial.contains(&calls[0].to_string()));
+    }
+
+    #[test]
+    fn a_call_in_progress_ends_when_its_pop_was_last_alive() {
+        let [crashed, restarted] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let clock = Clock::start();
+        let start = |dir: &Path| Writer::start(dir, clock, Drops::default(), Outbox::default());
+        let mut writer = start(crashed.path()).unwrap();
+        let now = clock.now();
+        let interim = Cdr { answered: Some(now), ended: now, cause: EndCause::PopLost, ..cdr() };
+        let over = Cdr { call_id: CallId([8; 16]), ..interim.clone() };
+        writer.write_interim(&interim);
+        writer.write_interim(&over);
+        writer.write(&Cdr { cause: EndCause::CallerHungUp, ..over }, false);
+        let [from, to] = [&crashed, &restarted].map(|dir| dir.path().join("running.jsonl"));
+        while !std::fs::read_to_string(&from).is_ok_and(|text| text.contains("alive")) {
+            std::thread::sleep(std::time::Duration::from_millis(50));
+        }
+        std::fs::copy(from, &to).unwrap();
+
+        drop(start(restarted.path()));
+        let partial = std::fs::read_to_string(restarted.path().join("partial.jsonl")).unwrap();
+        let record: Value = serde_json::from_str(&partial).unwrap();
+        assert_eq!(record["call_id"], interim.call_id.to_string());
+        assert!(record["talk_seconds"].as_f64().unwrap() > 0.5, "{record}");
+        assert!(!to.exists() && !restarted.path().join("cdr.jsonl").exists());
     }
 
     #[test]

@@ -7,15 +7,15 @@ use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, SystemTime};
 
 use mesh_host::durable;
 
+use super::files::{CDRS, PARTIAL};
 use crate::clock::{date, rfc3339};
 use crate::failures::{self, Activity};
 
-const CURRENT: &str = "cdr.jsonl";
 /// Shorter than the period that the doctor looks at.
 const INTERVAL: Duration = Duration::from_mins(5);
 /// A file waits until its first record is so much overdue. By then, all records of its day have expired.
@@ -30,6 +30,10 @@ static FILES: RwLock<()> = RwLock::new(());
 /// Keeps files from being renamed or rewritten, which would hide them from an erasure or undo it.
 pub(crate) fn pause() -> RwLockReadGuard<'static, ()> {
     FILES.read().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub(super) fn exclude_erasures() -> RwLockWriteGuard<'static, ()> {
+    FILES.write().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(crate) fn start(data_dir: PathBuf, days: u16) -> io::Result<()> {
@@ -50,15 +54,17 @@ fn expire(data_dir: &Path, days: u16, now: SystemTime) {
     let cutoff = now - Duration::from_hours(24 * u64::from(days));
     let is_rotated = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        name != CURRENT && name.starts_with("cdr") && name.contains(".jsonl")
+        let has_records = name.starts_with("cdr") && name.contains(".jsonl");
+        ![CDRS, PARTIAL].contains(&&*name) && (has_records || name.starts_with(PARTIAL))
     };
     let copies = list(&data_dir.join("copies")).flat_map(|pop| list(&pop));
     for path in Vec::from_iter(list(data_dir).filter(is_rotated).chain(copies)) {
         attempt(&path, || trim(&path, cutoff));
     }
     // Last, so that the writer has long left a file when it is trimmed.
-    let current = data_dir.join(CURRENT);
-    attempt(&current, || rotate(&current, now));
+    for current in [CDRS, PARTIAL].map(|name| data_dir.join(name)) {
+        attempt(&current, || rotate(&current, now));
+    }
 }
 
 /// Leaves links and pipes alone.
@@ -66,7 +72,7 @@ fn attempt(path: &Path, work: impl FnOnce() -> io::Result<()>) {
     if !path.symlink_metadata().is_ok_and(|found| found.is_file()) {
         return;
     }
-    let _exclusive = FILES.write().unwrap_or_else(PoisonError::into_inner);
+    let _exclusive = exclude_erasures();
     let error = work().err().filter(|error| error.kind() != io::ErrorKind::NotFound);
     let error = error.map(|error| error.to_string());
     let path = path.display().to_string();
@@ -172,7 +178,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         for today in 0..6 {
             expire(dir.path(), 2, day(today));
-            super::super::append(&dir.path().join(CURRENT), records(&[today]).as_bytes()).unwrap();
+            super::super::append(&dir.path().join(CDRS), records(&[today]).as_bytes()).unwrap();
             expire(dir.path(), 2, day(today));
         }
         assert_eq!(contents(dir.path()), [5, 2, 3, 4].map(|number| records(&[number])));
@@ -188,7 +194,7 @@ mod tests {
         }
         let torn = "{\"ended\":\"20\n";
         let text = [torn, &records(&[0, 11, 9, 19]), torn].concat();
-        fs::write(dir.path().join(CURRENT), text).unwrap();
+        fs::write(dir.path().join(CDRS), text).unwrap();
         for (name, written) in [("cdr.jsonl.1.gz", 15), ("cdr.jsonl.2.gz", 5), ("cdr.sh", 5)] {
             fs::write(dir.path().join(name), name).unwrap();
             File::open(dir.path().join(name)).unwrap().set_modified(day(written)).unwrap();

@@ -100,6 +100,7 @@ pub(super) struct Pop {
     pub(super) mesh: String,
     pub(super) data_dir: PathBuf,
     pub(super) cdr_days: Option<u16>,
+    pub(super) cdr_wait_seconds: Option<u32>,
     pub(super) heir: Option<String>,
     pub(super) partner: Option<String>,
     pub(super) address_move_seconds: Option<u32>,

@@ -146,6 +146,8 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// Without `[pop] cdr_days`, CDRs are kept.
     pub cdr_days: Option<u16>,
+    /// How long `call.billed` waits for a better record than an estimated one.
+    pub cdr_wait_seconds: u32,
     /// `[pop] heir` is the POP that has our addresses when we are lost.
     pub heir: Option<PopId>,
     /// `[pop] partner` is the other POP of an active/standby pair.
@@ -282,6 +284,7 @@ impl Config {
             mesh: mesh.unwrap_or_default(),
             data_dir: file.pop.data_dir,
             cdr_days: file.pop.cdr_days,
+            cdr_wait_seconds: file.pop.cdr_wait_seconds.unwrap_or(3_600),
             sip: is_pop.then(read_sip).and_then(|sip| found.ok(sip)).unwrap_or_default(),
             sip_certificates: file.sip.certificate.clone(),
             advertise: advertise::read(&file.sip, &file.media, &mut found),
@@ -358,6 +361,11 @@ impl Config {
             let problem = "is 0, so CDRs would be deleted before they are billed".into();
             let fix = "give the number of days to keep them, or leave it out to keep all";
             found.add(ConfigError::Value { table: "pop", key: "cdr_days", problem, fix });
+        }
+        if !(10..=604_800).contains(&self.cdr_wait_seconds) {
+            let problem = format!("is {}", self.cdr_wait_seconds);
+            let fix = "give 10 to 604800, or leave it out to wait an hour";
+            found.add(ConfigError::Value { table: "pop", key: "cdr_wait_seconds", problem, fix });
         }
         if self.max_calls == 0 {
             let problem = "is 0, so every call would be rejected".into();

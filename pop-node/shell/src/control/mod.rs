@@ -5,6 +5,7 @@
 //! nodes there are is learnt from them (`members`). The client deliberately changes nothing but the POP's own
 //! registration.
 
+mod billing;
 mod disk;
 mod heartbeat;
 mod location;

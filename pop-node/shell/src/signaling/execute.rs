@@ -64,9 +64,12 @@ impl Signaling {
             PopCommand::LookUpCaller(lookup) => self.outputs.callers.clone().look_up(lookup),
             PopCommand::Cdr(cdr) => self.write_record(&cdr, false),
             PopCommand::ProvisionalCdr(cdr) => self.write_record(&cdr, true),
-            PopCommand::SettleCdr { call, is_exported } => {
-                self.outputs.cdr.settle(call, is_exported);
+            PopCommand::SettleCdr { call, settlement } => self.outputs.cdr.settle(call, settlement),
+            PopCommand::InterimCdr(cdr) => self.outputs.cdr.write_interim(&cdr),
+            PopCommand::CloseInterimCdr { call, ended } => {
+                self.outputs.cdr.close_interim(call, ended)
             }
+            PopCommand::PartialCdr(cdr) => self.outputs.cdr.write_partial(&cdr),
             PopCommand::Notice(notice) => super::notice::log(notice),
             PopCommand::FloatingAddress(command) => self.move_address(command),
             PopCommand::Inherit(heritage) => self.inherit(&heritage),

@@ -241,7 +241,9 @@ impl Signaling {
                 ?late,
                 "this process was paused: holding traffic while it checks whether it was fenced"
             );
-            self.muted = Some(self.clock.now() + MUTE_TIMEOUT);
+            let now = self.clock.now();
+            self.muted = Some(now + MUTE_TIMEOUT);
+            self.pop.handle_pause(now.before(late), now);
         }
     }
 

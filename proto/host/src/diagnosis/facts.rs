@@ -351,6 +351,8 @@ pub enum Activity {
     EmergencyCall,
     /// The subject is a file of call records.
     CdrRetention,
+    /// The subject is the POP that asks which merged CDRs to send.
+    CdrClaim,
     /// An activity of a newer version.
     #[default]
     #[serde(other)]

@@ -304,7 +304,12 @@ impl World {
             PopCommand::Cdr(cdr) => self.note_cdr(&cdr),
             PopCommand::Notice(_) | PopCommand::LookUpCaller(_) => {}
             PopCommand::ProvisionalCdr(cdr) => self.keep_provisional(index, cdr, at),
-            PopCommand::SettleCdr { call, is_exported } => self.settle(index, call, is_exported),
+            PopCommand::SettleCdr { call, settlement } => {
+                self.settle(index, call, settlement != pop_core::call::Settlement::Discarded);
+            }
+            PopCommand::InterimCdr(_)
+            | PopCommand::CloseInterimCdr { .. }
+            | PopCommand::PartialCdr(_) => {}
             PopCommand::Resolve { .. }
             | PopCommand::Inherit(_)
             | PopCommand::Disinherit(_)

@@ -16,7 +16,7 @@ use super::{Due, WATCH_AGAIN, World};
 /// A shell asks its POP for a report this often.
 pub(super) const POLL: Duration = Duration::from_millis(50);
 /// POPs miss each other's probes after this, and the verdict follows.
-const UNSEEN: Duration = Duration::from_millis(700);
+pub(super) const UNSEEN: Duration = Duration::from_millis(700);
 const VERDICT: Duration = Duration::from_secs(2);
 
 pub(super) enum Leasing {

@@ -7,7 +7,7 @@ use proto::time::Duration;
 
 use super::super::control::TICK;
 use super::super::net::{IDLE_TIMEOUT, Pair, RECONNECT, REGIONS, StreamKind, delay, pair};
-use super::super::plan::{Fault, Mutation};
+use super::super::plan::{Fault, Loss, Mutation};
 use super::super::pop::{Wire, pop_id};
 use super::{Due, World};
 
@@ -169,6 +169,13 @@ impl World {
     }
 
     pub(super) fn heal_link(&mut self, ends: Pair) {
+        let is_apart = |region: &usize| {
+            self.pops.get(*region).is_some_and(|node| !node.is_up)
+                || self.cut_off.get(region).is_some_and(|(loss, _)| *loss >= Loss::Mesh)
+        };
+        if self.plan.has_probes && [ends.0, ends.1].iter().any(is_apart) {
+            return;
+        }
         self.net.heal(ends);
         let waiting = match self.links.get_mut(&ends) {
             Some(link) => std::mem::take(&mut link.waiting),

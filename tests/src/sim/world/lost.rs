@@ -26,6 +26,7 @@ impl World {
     pub(super) fn stop_pop(&mut self, region: usize, verdict_after: Duration) {
         let Some(node) = self.pops.get_mut(region) else { return };
         node.is_up = false;
+        node.stopped = self.now;
         node.watching = None;
         node.connections += 1;
         for ends in pairs_of(region) {
@@ -38,6 +39,7 @@ impl World {
 
     /// A new process.
     pub(super) fn restart_pop(&mut self, region: usize) {
+        self.recover_ledger(region);
         // Its connections end with the old process, also if they have not timed out yet.
         for ends in pairs_of(region) {
             let changes = self.links.get(&ends).map_or(0, |link| link.changes);
@@ -69,6 +71,9 @@ impl World {
         let now = self.now;
         let Some(node) = self.pops.get_mut(region) else { return };
         node.is_up = true;
+        if now.since(node.stopped) > HEARTBEAT_LEASE {
+            node.pop.handle_pause(node.stopped, now);
+        }
         // The shell hears no POP and no peer before it was told whether it is lost.
         self.send_epochs();
         self.answer_beat(region);

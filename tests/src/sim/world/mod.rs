@@ -6,6 +6,7 @@ mod liar;
 mod links;
 mod lost;
 mod nodes;
+mod probes;
 mod records;
 mod sites;
 
@@ -116,6 +117,7 @@ enum Due {
         call: CallId,
     },
     Lease(caps::Leasing),
+    Probes,
     Fault(Fault),
     Healed(Fault),
 }
@@ -128,6 +130,8 @@ struct Link {
     generation: u64,
     /// Counts cuts and heals.
     changes: u64,
+    /// When a probe last got through.
+    probed: Instant,
     /// What waits for the way to be free.
     waiting: Vec<(usize, Wire, StreamEvent)>,
     /// Open streams, and which of their ends no longer receive.
@@ -147,7 +151,9 @@ pub struct World {
     pub cdrs: Vec<Cdr>,
     /// The provisional records on the disk of each POP.
     pub provisional: BTreeMap<(usize, CallId), Cdr>,
-    /// How many of them were discarded.
+    /// What merging has beside those.
+    pub ledger: records::Ledger,
+    /// How many provisional records were discarded.
     pub discarded: usize,
     /// How often a POP has opened the floating address.
     pub address_moves: usize,
@@ -183,6 +189,7 @@ impl World {
             operator: Operator::new(&plan),
             cdrs: Vec::new(),
             provisional: BTreeMap::new(),
+            ledger: records::Ledger::default(),
             discarded: 0,
             address_moves: 0,
             complaints: Vec::new(),
@@ -213,6 +220,9 @@ impl World {
         }
         if world.plan.cap.is_some() {
             world.schedule(Instant::ZERO + caps::POLL, Due::Lease(caps::Leasing::Poll));
+        }
+        if world.plan.has_probes {
+            world.schedule(Instant::ZERO, Due::Probes);
         }
         for (at, fault) in world.plan.faults.clone() {
             world.schedule(at, Due::Fault(fault));
@@ -342,6 +352,7 @@ impl World {
             Due::Beat { pop } => self.beat(pop),
             Due::Copied { pop, life, call } => self.report_copy(pop, life, call),
             Due::Lease(leasing) => self.lease(leasing),
+            Due::Probes => self.probe(),
             Due::Fault(fault) => self.inject_fault(fault),
             Due::Healed(fault) => self.heal(fault),
         }

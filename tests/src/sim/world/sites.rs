@@ -139,7 +139,10 @@ impl World {
             }
             PopCommand::Cdr(cdr) => self.cdr(region, *cdr),
             PopCommand::ProvisionalCdr(cdr) => self.keep_provisional(region, *cdr),
-            PopCommand::SettleCdr { call, is_exported } => self.settle(region, call, is_exported),
+            PopCommand::SettleCdr { call, settlement } => self.settle(region, call, settlement),
+            PopCommand::InterimCdr(cdr) => self.keep_interim(region, *cdr),
+            PopCommand::CloseInterimCdr { call, ended } => self.close_interim(region, call, ended),
+            PopCommand::PartialCdr(cdr) => self.keep_partial(region, *cdr),
             PopCommand::Notice(_) | PopCommand::LookUpCaller(_) => {}
             PopCommand::FloatingAddress(command) => self.move_address(region, command),
             PopCommand::Inherit(_) | PopCommand::Disinherit(_) => {

@@ -55,6 +55,7 @@ fn with_fixed_action(kind: &Kind, outcome: &Outcome) -> (&'static str, String) {
         Kind::PutCap(cap) => ("put_cap", format!("caps/{}", cap.cap_id)),
         Kind::DeleteCap(id) => ("delete_cap", format!("caps/{id}")),
         Kind::LeaseCaps(report) => ("lease_caps", format!("pops/{}", report.pop_id)),
+        Kind::ClaimCdrs(claims) => ("claim_cdrs", format!("pops/{}", claims.pop_id)),
         Kind::EditDestinations(edit) => ("edit_destinations", format!("caps/{}", edit.subject)),
         Kind::PutRole(role) => ("put_role", format!("roles/{}", role.role_id)),
         Kind::DeleteRole(id) => ("delete_role", format!("roles/{id}")),

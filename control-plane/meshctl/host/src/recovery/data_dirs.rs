@@ -44,11 +44,12 @@ pub type Entry = (&'static [&'static str], Backup, Erasure, Retention);
 
 /// For POPs and application nodes.
 pub const POP: &[Entry] = &[
-    (&["cdr*"], Copied, Repeated, Setting),
+    (&["cdr*", "partial"], Copied, Repeated, Setting),
     (&["copies"], Copied, Repeated, Bounded),
     (&["recordings"], Copied, Repeated, UntilDelivered),
     (&["erasures"], Beside, NoCallers, Forever),
     (&["provisional", "retention", "outbox", "callbacks"], LeftOut, Removed, UntilDelivered),
+    (&["running", "claims"], LeftOut, Removed, UntilDelivered),
     // The view has the hashes of the caller lists.
     (&["view"], LeftOut, Removed, Bounded),
     // A restored POP would take an old list of emergency calls for complete.

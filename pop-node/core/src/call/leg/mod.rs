@@ -75,6 +75,8 @@ pub(crate) struct Measurements {
     pub(crate) sends_media: bool,
     /// Its steady RTP has stopped while this POP had no lease, as it does when a standby takes the call over.
     pub(crate) has_paused_without_lease: bool,
+    /// When its steady RTP was found to have stopped, unless more has come since.
+    pub(crate) stopped_at: Option<Instant>,
     /// When the peer's RTP stopped, if it has.
     pub(crate) silent_since: Option<Instant>,
     /// The peer's last SIP message that showed that it has the dialog.
@@ -84,13 +86,22 @@ pub(crate) struct Measurements {
 /// A shorter time without RTP is jitter or loss.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
 
+/// A stop is found half a second late, and a CDR may be 2 s too long.
+const STOP_MIN: Duration = Duration::from_millis(1_200);
+
 impl Measurements {
     pub(crate) fn note_report(&mut self, report: Box<QualityReport>) {
         report.add_to(&mut self.timeline, &mut self.hop);
         if let Some((point, last_packet)) = report.point.zip(report.last_packet) {
             self.silent_since = Some(last_packet).filter(|at| point.end.since(*at) >= SILENCE_MIN);
         }
+        self.stopped_at.take_if(|at| report.last_packet.is_some_and(|last| last > *at));
         self.quality = Some(report);
+    }
+
+    /// Returns whether the peer may have left a while ago, and its BYE was lost with its media.
+    pub(crate) fn has_stopped(&self, now: Instant) -> bool {
+        self.held.is_none() && self.stopped_at.is_some_and(|at| now.since(at) > STOP_MIN)
     }
 
     pub(super) const fn note_first_packet(&mut self) {

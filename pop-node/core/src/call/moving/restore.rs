@@ -76,6 +76,9 @@ impl Call {
         record.moved_from = Some(from.clone());
         record.peer = far;
         let mut half = Half::new(params, leg, record, resources);
+        half.is_shared = true;
+        half.has_late_times = restored.has_late_times;
+        half.failed_over = (!is_requested).then_some(now);
         half.far = Some(restored.far);
         half.transfer = restored.kept.map(|kept| Transfer::restore(*kept));
         half.adopt_cap_ticket(restored.charge, resources, now);

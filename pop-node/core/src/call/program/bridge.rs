@@ -17,7 +17,7 @@ use super::branch::Branch;
 use crate::call::reinvite::Exchange;
 use crate::call::session::{Session, UNCONFIRMED_MAX};
 use crate::call::{Half, Input, LinkInput, Name, Side, TakeoverHooks, Turn, cause};
-use crate::resources::{EndCause, LegSide, Link, Record};
+use crate::resources::{CdrRole, EndCause, LegSide, Link, Record};
 
 /// Longer than a round trip to a standby.
 const CHECKPOINT_ACK_TIMEOUT: Duration = Duration::from_millis(400);
@@ -27,6 +27,12 @@ const CHECKPOINT_ACK_TIMEOUT: Duration = Duration::from_millis(400);
 pub(super) struct Parent {
     pub(super) name: Name,
     pub(super) record: Record,
+}
+
+impl Parent {
+    pub(super) fn to_billed(&self) -> (CallId, CdrRole, &Record) {
+        (self.name.call_id, self.name.side.role_with_program(), &self.record)
+    }
 }
 
 /// The call to a callee, and the link to its half.
@@ -236,10 +242,10 @@ impl Program {
         half.is_held = false;
         half.leg.disconnect(resources);
         resources.records.past.add(half.call_id, half.timeline(), cause, ended);
-        let cdr = half.closed_record(resources.config.id.clone(), cause, status, ended);
+        let mut cdr = half.closed_record(resources.config.id.clone(), cause, status, ended);
         half.leg.measured.quality = cdr.quality_in.clone().map(Box::new);
         let missing = half.peer_leg.take().map(|leg| (leg, LegSide::Out));
-        turn.hold_record(Name::of(turn.half), &cdr, false);
+        turn.hold_record(Name::of(turn.half), &mut cdr, false);
         turn.resources.records.add(cdr, missing.into_iter().collect(), turn.now);
         let half = &mut *turn.half;
         let dialled = replace(&mut half.record, record);

@@ -9,8 +9,8 @@ use proto::time::{Duration, Instant};
 
 use super::bridge::Parent;
 use super::{Program, SavedProgram, is_bounded};
+use crate::call::Name;
 use crate::call::moving::checkpoint::{read_record, record};
-use crate::call::{Name, Side};
 use crate::resources::{CdrRole, EndCause, Record, Resources};
 use crate::view::Tenancy;
 
@@ -21,6 +21,10 @@ pub(crate) struct RestoredProgram {
 }
 
 impl Program {
+    pub(in crate::call) fn parent_record(&self) -> Option<(CallId, CdrRole, &Record)> {
+        self.kept.parent.as_ref().map(Parent::to_billed)
+    }
+
     pub(in crate::call) fn carry(&self) -> ProgramState {
         let kept = &self.kept;
         ProgramState {
@@ -105,6 +109,10 @@ impl RestoredProgram {
         self.kept.parent.is_some()
     }
 
+    pub(in crate::call) fn parent_record(&self) -> Option<(CallId, CdrRole, &Record)> {
+        self.kept.parent.as_ref().map(Parent::to_billed)
+    }
+
     /// Returns the call with the program, if the half is bridged.
     pub(crate) fn parent_call(&self) -> Option<CallId> {
         self.kept.parent.as_ref().map(|parent| parent.name.call_id)
@@ -122,9 +130,8 @@ impl RestoredProgram {
         let mut cdr =
             record.close(resources.config.id.clone(), name.call_id, cause, Status::OK, now);
         cdr.moved_from = Some(from.clone());
-        if name.side == Side::Egress {
-            cdr.role = CdrRole::Local;
-        }
+        cdr.role = name.side.role_with_program();
+        cdr.details.is_end_estimated = true;
         resources.records.add(cdr, BTreeMap::new(), now);
     }
 }

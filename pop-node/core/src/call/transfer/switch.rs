@@ -50,9 +50,9 @@ impl Transfer {
         half.leg.disconnect(resources);
         resources.records.past.add(half.call_id, half.timeline(), cause, ended);
         if half.counts() {
-            let cdr = half.closed_record(resources.config.id.clone(), cause, Status::OK, ended);
+            let mut cdr = half.closed_record(resources.config.id.clone(), cause, Status::OK, ended);
             let missing = half.peer_leg.map(|leg| (leg, crate::resources::LegSide::Out));
-            turn.hold_record(old, &cdr, false);
+            turn.hold_record(old, &mut cdr, false);
             turn.resources.records.add(cdr, missing.into_iter().collect(), turn.now);
         }
         let half = &mut *turn.half;

@@ -143,6 +143,41 @@ fn a_drained_leg_leaves_its_pop_with_the_first_packet_at_the_new_one() {
 }
 
 #[test]
+fn two_pops_that_are_drained_at_once_do_not_swap_the_halves_of_a_call() {
+    let mut world = talking(REMOTE);
+    let [fra1, sin1] = ["fra1", "sin1"].map(|pop| {
+        Kind::Pop(proto::control::Pop {
+            cordoned: true,
+            draining: true,
+            ..world.view[&id(pop)].clone()
+        })
+    });
+    world.publish_together([fra1, sin1]);
+    play(&mut world, "wait 50ms");
+    assert_eq!(alice_got(&world, &Method::Invite), 0, "{}", world.trace);
+    play(&mut world, "carol answers pcmu, wait 15ms");
+    let carol = (id("fra1"), leg(&world, "fra1", "carol"));
+    assert_eq!(world.joined[&carol], MediaPeer::Leg(leg(&world, "fra1", "alice")));
+}
+
+#[test]
+fn the_end_of_a_call_is_estimated_if_steady_media_stopped_long_before_the_bye() {
+    for (silence, has_resumed, is_estimated) in
+        [("1s", false, false), ("3s", false, true), ("3s", true, false)]
+    {
+        let mut world = talking(LOCAL);
+        sends(&mut world, "bob", false);
+        play(&mut world, &format!("wait {silence}"));
+        if has_resumed {
+            let now = world.now;
+            reports(&mut world, "fra1", "bob", now);
+        }
+        play(&mut world, "bob hangs up, wait 1s");
+        assert_eq!(world.cdrs[0].details.is_end_estimated, is_estimated, "{}", world.trace);
+    }
+}
+
+#[test]
 fn a_drain_takes_a_leg_back_within_four_seconds_if_no_media_follows() {
     let mut world = talking(REMOTE);
     let carol = (id("sin1"), leg(&world, "sin1", "carol"));

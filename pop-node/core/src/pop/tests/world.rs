@@ -299,12 +299,15 @@ impl World {
             PopCommand::ProvisionalCdr(cdr) => {
                 self.provisional.insert((id.clone(), cdr.call_id), cdr);
             }
-            PopCommand::SettleCdr { call, is_exported } => {
+            PopCommand::SettleCdr { call, settlement } => {
                 let cdr = self.provisional.remove(&(id.clone(), call)).unwrap();
-                if is_exported {
+                if settlement != crate::call::Settlement::Discarded {
                     self.execute(id, PopCommand::Cdr(cdr));
                 }
             }
+            PopCommand::InterimCdr(_)
+            | PopCommand::CloseInterimCdr { .. }
+            | PopCommand::PartialCdr(_) => {}
             PopCommand::FloatingAddress(command) => self.move_address(id, command),
             PopCommand::Inherit(heritage) => {
                 self.note(&format!("{id} has the addresses of {}", heritage.pop));

@@ -97,6 +97,8 @@ pub enum EndCause {
     Overload,
     /// The other POP ended it for a reason of its own; the status says more.
     PeerEnded,
+    /// An interim record: the POP has not seen the call end.
+    PopLost,
     /// Nobody answered in time.
     RingTimeout,
     /// Not admitted by this POP.
@@ -139,6 +141,7 @@ impl EndCause {
             Self::Overload => "overload",
             Self::PeerEnded => "peer_ended",
             Self::PeerVanished => "peer_vanished",
+            Self::PopLost => "pop_lost",
             Self::RingTimeout => "ring_timeout",
             Self::Refused(refusal) => refusal.name(),
             Self::Rejected => "rejected",
@@ -274,6 +277,12 @@ impl Record {
     /// A call that a program places has no ingress, so the attempt that is answered is the one to bill.
     pub(crate) fn is_answered_for_app(&self) -> bool {
         self.details.app.is_some() && self.answered.is_some()
+    }
+
+    /// Returns the interim CDR of a call that goes on at `pop`, or did until `now`.
+    pub(crate) fn to_interim(&self, pop: &PopId, call: CallId, role: CdrRole, now: Instant) -> Cdr {
+        let status = if self.answered.is_some() { Status::OK } else { Status::SERVICE_UNAVAILABLE };
+        Cdr { role, ..self.clone().close(pop.clone(), call, EndCause::PopLost, status, now) }
     }
 
     /// Returns the record of a call that ended without media; the POP and its role are the caller's.

@@ -49,6 +49,10 @@ pub struct Details {
     pub check: Option<Box<CallerCheck>>,
     /// The inbound POP was lost before its checkpoint arrived, so the call may have no billable record.
     pub lacks_checkpoint: bool,
+    /// The call ended during a failure, which may have delayed the BYE.
+    pub is_end_estimated: bool,
+    /// No other POP has a record of the call. Of a provisional record, that holds only once it is confirmed.
+    pub is_only_record: bool,
 }
 
 impl fmt::Debug for Details {

@@ -4,6 +4,7 @@ mod billed;
 mod cdr;
 mod details;
 mod emergency;
+mod interruptions;
 mod past;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +14,7 @@ pub use cdr::{CalledParty, Cdr, CdrRole, EndCause};
 pub use details::Details;
 pub(crate) use details::sip_side;
 pub(crate) use emergency::FailedEmergencyCall;
+pub(crate) use interruptions::LATE_BYE_WINDOW;
 pub use past::{CallTimeline, LegTimeline};
 use pop_media::media::QualityReport;
 use proto::id::{CallId, LegId, TrunkId};
@@ -31,6 +33,17 @@ pub enum LegSide {
     In,
     /// The leg faces the callee.
     Out,
+}
+
+/// What becomes of a provisional CDR.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Settlement {
+    /// It is exported, and all standbys have forgotten the call.
+    Confirmed,
+    /// It is exported, but another POP may have a record of the call too.
+    Unconfirmed,
+    /// Another POP exports a CDR of the call.
+    Discarded,
 }
 
 #[derive(Debug)]
@@ -56,6 +69,11 @@ pub(crate) struct Records {
     pub(crate) billed: billed::BilledCalls,
     /// The calls among those that wait here whose billable record is provisional.
     pub(crate) held: BTreeSet<CallId>,
+    /// The answered calls among those that wait here which were never at another POP, nor offered to one.
+    pub(crate) only_here: BTreeSet<CallId>,
+    /// The calls with an interim CDR that have not ended here.
+    pub(crate) running: BTreeSet<CallId>,
+    pub(crate) interruptions: interruptions::Interruptions,
 }
 
 impl Records {
@@ -72,6 +90,9 @@ impl Records {
             past: PastTimelines::default(),
             billed: <_>::default(),
             held: BTreeSet::new(),
+            only_here: BTreeSet::new(),
+            running: BTreeSet::new(),
+            interruptions: <_>::default(),
         }
     }
 
@@ -79,6 +100,9 @@ impl Records {
     pub(crate) fn add(&mut self, cdr: Cdr, missing: BTreeMap<LegId, LegSide>, now: Instant) {
         if cdr.is_billed_talk() {
             self.billed.add(&cdr);
+        }
+        if cdr.role != CdrRole::Egress {
+            self.running.remove(&cdr.call_id);
         }
         if missing.is_empty() {
             self.ready.push(cdr);
@@ -151,6 +175,15 @@ impl Records {
 
     pub(crate) fn take_ready(&mut self) -> Vec<Cdr> {
         std::mem::take(&mut self.ready)
+    }
+
+    /// Notes in a record that leaves whether it is the only one of its call.
+    pub(crate) fn note_final(&mut self, cdr: &mut Cdr) {
+        cdr.details.is_only_record = match cdr.answered {
+            _ if cdr.role == CdrRole::Egress => false,
+            Some(_) => self.only_here.remove(&cdr.call_id),
+            None => cdr.moved_from.is_none(),
+        };
     }
 
     pub(crate) fn is_empty(&self) -> bool {

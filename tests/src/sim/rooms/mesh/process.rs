@@ -170,6 +170,7 @@ fn drain_pop(node: &mut PopNode, now: Instant, effects: &mut VecDeque<Effect>) {
                     continue;
                 }
                 PopCommand::Cdr(cdr) => Effect::Cdr(cdr),
+                PopCommand::InterimCdr(_) => continue,
                 other => Effect::Log(format!("{other:?}")),
             });
         } else if let Some(transmit) = node.media.poll_transmit() {

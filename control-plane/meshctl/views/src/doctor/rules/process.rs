@@ -165,6 +165,7 @@ fn failing(failure: &Failure, facts: &Facts) -> Option<Finding> {
             Finding::new("events_dropped", &sentence, &outbox_fix(subject, fix))
         }
         Activity::CdrRetention => cdr_retention_failing(subject),
+        Activity::CdrClaim => cdr_merge_failing(),
         Activity::EmergencyCall => super::emergency::failed_call(failure).because(calls),
         Activity::Prompt | Activity::Upload | Activity::Delivery | Activity::Unknown => {
             return None;
@@ -179,6 +180,13 @@ fn cdr_retention_failing(file: &str) -> Finding {
     let sentence = "CDRs that are older than [pop] cdr_days cannot be deleted.";
     let fix = format!("Let the POP's user replace {file}, or free up space on its disk.");
     Finding::new("cdr_retention_failing", sentence, &fix)
+}
+
+fn cdr_merge_failing() -> Finding {
+    let sentence = "The merged CDRs (call.billed) of calls that have moved or failed are delayed.";
+    let fix = "Restore the quorum of the control plane, or finish its upgrade. The CDRs wait on \
+        the POP's disk for 30 days.";
+    Finding::new("cdr_merge_failing", sentence, fix)
 }
 
 fn prompt_unavailable(menu: &str) -> Finding {
