@@ -95,6 +95,9 @@ impl Agents {
             let reinvites = stubborn(load, position);
             let replies = replies(load, position);
             let packet_stride = load.packet_stride;
+            let ring = drill.verdict.billed_within.map_or(Duration::ZERO, |_| super::billing::RING);
+            let default_reply = Reply::Answer { ring, codecs: Codec::ALL.to_vec() };
+            let config = Config { default_reply, ..config };
             Agent::start(Config { reinvites, replies, tls, accounts, packet_stride, ..config })
         };
         Ok(Self {

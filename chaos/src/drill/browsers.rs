@@ -102,6 +102,7 @@ pub(super) async fn run(
     check(drill, home)?;
     let mut runner = Runner::open(drill, context).await?;
     runner.register(home, context.topology).await?;
+    context.limit_cpu()?;
     runner.place_calls(home).await?;
     screen.line(&format!("  {}{} calls hear their echo", context.label, runner.calls.len()));
     let (fault, wall) = runner.inject(context, screen).await?;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Result, ensure};
 use clap::Args;
 
+use super::units::cpu_share;
 use super::{Outcome, Settings, TOGETHER_MAX, find, perform, report, shorten, write};
 use crate::lab;
 use crate::screen::Screen;
@@ -33,6 +34,9 @@ pub struct Options {
     /// Disable the protections against unhealthy hosts, to see the drill fail without them
     #[arg(long)]
     pub undefended: bool,
+    /// Leave the drill only this share of the machine's CPU time, such as 33%, and report times without judging them
+    #[arg(long, value_name = "PERCENT", value_parser = cpu_share)]
+    pub cpu: Option<f64>,
     /// Write the report (NAME.html, NAME.json) into this directory
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
@@ -64,6 +68,8 @@ pub async fn run(options: &Options, screen: &mut Screen) -> Result<bool> {
     );
     drill.sickness &= !options.undefended;
     drill.shedding &= !options.undefended;
+    drill.cpu = options.cpu.or(drill.cpu);
+    let is_limited = drill.cpu.is_some();
     if options.quick {
         shorten(&mut drill);
     }
@@ -79,7 +85,8 @@ pub async fn run(options: &Options, screen: &mut Screen) -> Result<bool> {
     };
     let (outcome, warning) =
         super::busy::monitor(Box::pin(perform(drill, &settings, progress))).await;
-    if let Some(warning) = warning.filter(|_| !outcome.as_ref().is_ok_and(Outcome::holds)) {
+    let has_failed = !outcome.as_ref().is_ok_and(Outcome::holds);
+    if let Some(warning) = warning.filter(|_| has_failed && !is_limited) {
         progress.line(&warning);
     }
     let outcome = outcome?;

@@ -17,6 +17,7 @@
 
 mod account;
 pub(crate) mod agents;
+mod billing;
 mod browsers;
 pub(crate) mod busy;
 pub mod carriers;
@@ -62,6 +63,7 @@ use tokio::sync::Mutex;
 pub(crate) use units::{duration, percent};
 use verdict::{Row, Run};
 
+use crate::lab::cpu_limit::CpuLimit;
 use crate::lab::{self, Topology};
 use crate::screen::Screen;
 
@@ -70,9 +72,9 @@ macro_rules! built_in {
 }
 
 /// The drills that are compiled in: name, text.
-const BUILT_IN: [(&str, &str); 46] = built_in! {
-    "app-host-kill" "app-kill" "app-pop-kill" "browsers-pop-kill" "browsers-pop-silent" "carriers"
-    "clock-jump" "control-plane-gone" "disk-slow" "drain" "fifteen-pops" "floating-address"
+const BUILT_IN: [(&str, &str); 47] = built_in! {
+    "app-host-kill" "app-kill" "app-pop-kill" "billing" "browsers-pop-kill" "browsers-pop-silent"
+    "carriers" "clock-jump" "control-plane-gone" "disk-slow" "drain" "fifteen-pops" "floating-address"
     "flood" "global-day"
     "guardian-full" "link-flaps" "link-one-way" "phones-pop-kill" "pop-kill" "pop-lossy" "pop-pause"
     "pop-silent" "pop-starved" "profiles" "queue-agent-pop-kill" "queue-control-plane-gone"
@@ -167,7 +169,11 @@ impl Settings {
 }
 
 /// Runs a drill, `settings.repeat` times. An error means that it could not be run, not that calls were lost.
-pub async fn perform(drill: Drill, settings: &Settings, screen: &mut Screen) -> Result<Outcome> {
+pub async fn perform(
+    mut drill: Drill,
+    settings: &Settings,
+    screen: &mut Screen,
+) -> Result<Outcome> {
     let upgrades = drill.faults.iter().any(|step| step.verb == fault::Verb::Upgrade);
     match settings.from {
         None => ensure!(
@@ -180,6 +186,12 @@ pub async fn perform(drill: Drill, settings: &Settings, screen: &mut Screen) -> 
             drill.name
         ),
     }
+    ensure!(
+        drill.cpu.is_none() || settings.together <= 1,
+        "--together: runs with a CPU limit cannot overlap"
+    );
+    drill.abort.silent_for = drill.stretch(drill.abort.silent_for);
+    drill.abort.longer_than = drill.stretch(drill.abort.longer_than);
     screen.line(&format!("{}: {}", drill.name, drill.title));
     let mut runs = if settings.together <= 1 || settings.repeat <= 1 {
         lane(&drill, settings, 0, 1, &Mutex::default(), screen).await?
@@ -188,29 +200,37 @@ pub async fn perform(drill: Drill, settings: &Settings, screen: &mut Screen) -> 
     };
     runs.sort_by_key(|(number, _)| *number);
     let runs: Vec<Run> = runs.into_iter().map(|(_, run)| run).collect();
-    if drill.load.desk.is_some() {
-        return Ok(Outcome { rows: reconnect::rows(&runs, &drill.verdict), drill, runs });
+    let mut rows = judge(&drill, &runs);
+    if drill.cpu.is_some() {
+        verdict::allow_for_cpu_limit(&mut rows, &runs);
     }
-    let mut rows = verdict::rows(&runs, &drill.verdict);
+    Ok(Outcome { drill, runs, rows })
+}
+
+fn judge(drill: &Drill, runs: &[Run]) -> Vec<Row> {
+    if drill.load.desk.is_some() {
+        return reconnect::rows(runs, &drill.verdict);
+    }
+    let mut rows = verdict::rows(runs, &drill.verdict);
     if drill.has_menu() {
-        rows.extend(menus::judge::rows(&runs));
+        rows.extend(menus::judge::rows(runs));
     }
     if drill.has_arrivals() {
-        rows.extend(queues::arrivals::judge::rows(&runs, &drill.verdict));
+        rows.extend(queues::arrivals::judge::rows(runs, &drill.verdict));
     } else if drill.has_queue() {
-        rows.extend(queues::judge::rows(&runs, &drill.verdict));
+        rows.extend(queues::judge::rows(runs, &drill.verdict));
     }
     if drill.has_rooms() {
-        rows.extend(rooms::rows(&runs, &drill.verdict));
+        rows.extend(rooms::rows(runs, &drill.verdict));
     }
     if drill.has_domains() {
-        rows.extend(domains::judge::rows(&runs, &drill.verdict));
+        rows.extend(domains::judge::rows(runs, &drill.verdict));
     }
     if drill.has_pairs() {
-        rows.extend(pairs::rows(&runs, &drill.verdict));
+        rows.extend(pairs::rows(runs, &drill.verdict));
     }
-    rows.extend(drill.load.browsers.is_some().then(|| browsers::row(&runs)));
-    Ok(Outcome { drill, runs, rows })
+    rows.extend(drill.load.browsers.is_some().then(|| browsers::row(runs)));
+    rows
 }
 
 /// Runs with their numbers, in lanes beside each other.
@@ -259,11 +279,13 @@ async fn lane(
         topology.full = drill.load.full_pop();
         topology.sip_tls |= topology.phones;
         let bot_services = domains::start_bot_services(drill, &mut topology).await?;
+        let cpu_limit = drill.cpu.map(CpuLimit::prepare).transpose()?;
         let context = runner::RunContext {
             topology: &topology,
             seed,
             bin_dir: &settings.bin_dir,
             bot_services: bot_services.as_ref(),
+            cpu_limit: cpu_limit.as_ref(),
             label,
         };
         let limit = drill.abort.longer_than + SETUP_ALLOWANCE;
@@ -285,8 +307,9 @@ async fn lane(
                 false => Box::pin(runner::run(drill, &context, turn, screen)).await,
             }
         });
-        let run =
+        let mut run =
             run.await.with_context(|| format!("the run did not finish within {limit:?}"))??;
+        run.throttled_percent = cpu_limit.as_ref().and_then(CpuLimit::throttled_percent);
         runs.push((number, run));
     }
     Ok(runs)
@@ -375,6 +398,7 @@ mod tests {
             ("\"pop fra1\"", "\"pop nowhere\"", "there are fra1"),
             ("\"kill\"", "\"hurt\"", "use one of: cut, drain, kill"),
             ("fra1 > sin1", "fra1 > sing1", "no POP \"sing1\""),
+            ("title =", "cpu = '0 %'\ntitle =", "cpu: \"0 %\": must be 1 to 100 %"),
             ("calls = 200", "calls = 0", "1 to 1500"),
             ("codec = \"PCMU\"", "codec = \"MP3\"", "PCMU, PCMA"),
             ("\"100 %\"", "\"all\"", "preserved"),

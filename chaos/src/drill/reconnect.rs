@@ -74,6 +74,7 @@ pub(super) async fn run(
     let mut say = |words: &str| screen.line(&format!("  {}{words}", context.label));
     let mut runner = Runner::open(drill, load, context).await?;
     say(&format!("{} callers hang up, and {} vanish", load.hang_ups, load.silent));
+    context.limit_cpu()?;
     runner.serve_earlier_callers(load).await?;
     let (talks, line) = runner.fill_queue().await?;
     say(&format!("{} customers talk, and {} wait", talks.len(), line.len()));

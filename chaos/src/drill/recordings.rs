@@ -36,7 +36,7 @@ pub(super) fn check(
         let is_marked = gaps.iter().any(|gap| (gap.from_ms..gap.to_ms).contains(&ms));
         hole_ms = if is_silent && !is_marked { hole_ms + 1 } else { 0 };
         if hole_ms > HOLE_MS {
-            return Err(format!("the recording has an unmarked gap at {ms} ms"));
+            return Err(format!("the recording of {length:?} has an unmarked gap at {ms} ms"));
         }
     }
     Ok(())

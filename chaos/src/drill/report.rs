@@ -191,8 +191,9 @@ fn setting(outcome: &Outcome) -> String {
     let runs = outcome.runs.len();
     let regions: Vec<String> =
         drill.mesh.regions.iter().map(|r| format!("{} ({})", r.name, r.pops.join(", "))).collect();
+    let cpu = drill.cpu.map(|percent| format!("{percent} % of the CPU, ")).unwrap_or_default();
     format!(
-        "{} {}, {} {} calls, {} round trip, {}",
+        "{} {}, {} {} calls, {cpu}{} round trip, {}",
         runs,
         if runs == 1 { "run" } else { "runs" },
         drill.load.calls,

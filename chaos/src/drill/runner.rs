@@ -13,6 +13,7 @@ use tokio::task::JoinHandle;
 
 use super::account::{self, RunObservations};
 use super::agents::{self, Agents, is_standing};
+use super::billing::Billing;
 use super::domains::Centres;
 use super::external_peers::{self, ExternalPeer};
 use super::fault::{Fault, Target, Verb};
@@ -25,6 +26,7 @@ use super::units::short;
 use super::verdict::Run;
 use super::{phones, restart};
 use crate::endpoint::{self, Live};
+use crate::lab::cpu_limit::CpuLimit;
 use crate::lab::desk::bot_services::BotServices;
 use crate::lab::provision::Client;
 use crate::lab::{Mesh, Node, Topology, admin};
@@ -58,8 +60,16 @@ pub(super) struct RunContext<'a> {
     pub(super) bin_dir: &'a Path,
     /// Present if a domain has `refunds`.
     pub(super) bot_services: Option<&'a BotServices>,
+    pub(super) cpu_limit: Option<&'a CpuLimit>,
     /// How the lines on the screen begin.
     pub(super) label: String,
+}
+
+impl RunContext<'_> {
+    /// Begins the drill's shortage of CPU, if it has one. Every runner calls this before its first call.
+    pub(super) fn limit_cpu(&self) -> Result<()> {
+        self.cpu_limit.map_or(Ok(()), CpuLimit::begin)
+    }
 }
 
 /// A step of the plan, in order of time.
@@ -78,6 +88,7 @@ pub(super) struct Runner<'a> {
     agents: Arc<Agents>,
     external_peers: Vec<ExternalPeer>,
     mesh: Mesh,
+    billing: Option<Billing>,
     notes: Timeline,
     monitor: Option<Monitor>,
     operator: Vec<JoinHandle<Result<String>>>,
@@ -100,6 +111,7 @@ pub(super) async fn run(
 ) -> Result<Run> {
     let mut runner = Runner::open(drill, context).await?;
     let mut centres = Centres::open(&runner.mesh, drill, context.bot_services, screen).await?;
+    context.limit_cpu()?;
     let flows = runner.call(screen).await?;
     runner.put_on_hold(&flows).await?;
     centres.fill().await?;
@@ -160,8 +172,13 @@ type ShortCallTask = (Arc<AtomicBool>, JoinHandle<Result<Vec<PlacedCall>>>);
 impl<'a> Runner<'a> {
     async fn open(drill: &'a Drill, context: &'a RunContext<'a>) -> Result<Self> {
         external_peers::check(&drill.load)?;
-        let mesh = super::sick::prepare(context.topology, drill)?.bring_up().await?;
+        let mesh = super::sick::prepare(context.topology, drill)?;
+        let billing = Billing::prepare(&mesh, drill).await?;
+        let mesh = mesh.bring_up().await?;
         agents::provision(&mesh, &drill.mesh.carriers).await?;
+        if billing.is_some() {
+            Billing::import_prices(&mesh).await?;
+        }
         phones::provision(&mesh, &drill.load).await?;
         let agents = Arc::new(Agents::start(&mesh, drill, context.seed)?);
         phones::wait_until_registered(&mesh, &drill.load).await?;
@@ -175,6 +192,7 @@ impl<'a> Runner<'a> {
             agents,
             external_peers,
             mesh,
+            billing,
             notes: Timeline::default(),
             monitor: None,
             operator: Vec::new(),
@@ -200,7 +218,7 @@ impl<'a> Runner<'a> {
             }
             self.agents.dial(flow, call, &flow.from, None)?;
         }
-        let deadline = endpoint::now() + UP_TIMEOUT;
+        let deadline = endpoint::now() + self.drill.stretch(UP_TIMEOUT);
         loop {
             self.mesh.check()?;
             let hearing = hearing(&self.agents.live());
@@ -458,7 +476,7 @@ impl<'a> Runner<'a> {
                 self.agents.hang_up(pop, live.number)?;
             }
         }
-        let deadline = endpoint::now() + BYE_TIMEOUT;
+        let deadline = endpoint::now() + self.drill.stretch(BYE_TIMEOUT);
         while standing(&self.agents.live()) > 0 && endpoint::now() < deadline {
             tokio::time::sleep(TICK).await;
         }
@@ -490,8 +508,11 @@ impl<'a> Runner<'a> {
         let mut run = account::run(&observed, flows, short_calls)?;
         let pops: Vec<String> = self.mesh.sites().iter().map(|s| s.id.clone()).collect();
         let data = self.mesh.dir().join("data");
-        let deadline = endpoint::now() + RECORD_TIMEOUT;
-        loop {
+        let deadline = endpoint::now() + self.drill.stretch(RECORD_TIMEOUT);
+        if let Some(billing) = &self.billing {
+            billing.judge(&self.mesh, &reports, &mut run).await?;
+        }
+        while self.billing.is_none() {
             run.records = account::records(&observed, flows, short_calls, &data, &pops)?;
             if run.records.is_empty() || endpoint::now() >= deadline {
                 break;

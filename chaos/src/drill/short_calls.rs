@@ -32,6 +32,8 @@ pub(super) struct PlacedCall {
     /// POPs that were tried, and the agent's number of each try.
     pub(super) tries: Vec<(String, u64)>,
     tried_at: Instant,
+    /// So many reports were in before it was placed.
+    earlier_reports: usize,
     /// When the answer came.
     pub(super) answered: Option<Instant>,
     given_up: bool,
@@ -57,6 +59,7 @@ pub(super) async fn place(
             let call =
                 SHORT_CALLS_FROM + u32::try_from(all.len()).unwrap_or(u32::MAX - SHORT_CALLS_FROM);
             let way = agents.entry_pops(&flow.from).into_iter().next().unwrap_or_default();
+            let earlier_reports = agents.reports()?.len();
             let number = agents.dial(flow, call, &way, Some(new.talk))?;
             open.push(all.len());
             all.push(PlacedCall {
@@ -65,6 +68,7 @@ pub(super) async fn place(
                 at: now,
                 tries: vec![(way, number)],
                 tried_at: now,
+                earlier_reports,
                 answered: None,
                 given_up: false,
             });
@@ -109,14 +113,12 @@ impl PlacedCall {
             return Ok(());
         }
         // A call may be answered and over between two polls.
+        let is_ours = |report: &&Report| report.number == number && report.from == from;
         let over =
-            agents.reports()?.iter().any(|report| report.from == from && report.number == number);
+            agents.reports()?.iter().skip(self.earlier_reports).find(is_ours).map(|it| it.answered);
         let rings = live.get(&to).is_some_and(|sides| sides[1].is_some());
         let timeout = if rings { ANSWER_TIMEOUT } else { PROVISIONAL_TIMEOUT };
-        if over {
-            let answered = agents.reports()?.iter().find_map(|report| {
-                (report.from == from && report.number == number).then_some(report.answered)?
-            });
+        if let Some(answered) = over {
             if answered.is_some() {
                 self.answered = answered;
                 return Ok(());
@@ -146,6 +148,7 @@ impl PlacedCall {
         numbers: &(String, String),
     ) -> ShortCall {
         let (from, to) = numbers;
+        let reports = reports.get(self.earlier_reports..).unwrap_or_default();
         let tried =
             |report: &&Report| self.tries.iter().any(|(_, number)| *number == report.number);
         let caller = reports

@@ -30,6 +30,13 @@ pub(crate) fn percent(text: &str) -> Result<f64> {
     Ok(number)
 }
 
+/// The share of a machine's CPU time that a drill is left with, in percent.
+pub(crate) fn cpu_share(text: &str) -> Result<f64> {
+    let share = percent(text)?;
+    ensure!(share >= 1.0, "{text:?}: must be 1 to 100 %");
+    Ok(share)
+}
+
 /// A duration, short: `83 ms`, `2.4 s`, `10.0 min`.
 pub(crate) fn short(duration: Duration) -> String {
     let seconds = duration.as_secs_f64();

@@ -90,6 +90,8 @@ pub struct Run {
     pub events: Vec<Event>,
     /// What nodes logged from the fault on that may explain it.
     pub logs: Vec<String>,
+    /// The share of the time in which its processes had reached their CPU limit.
+    pub throttled_percent: Option<f64>,
 }
 
 /// One line of the verdict.
@@ -186,7 +188,10 @@ pub fn rows(runs: &[Run], targets: &Targets) -> Vec<Row> {
         ended.filter(|c| c.bye_error.is_some()).count(),
     ));
     let [records, crashes] = process_rows(runs);
-    rows.push(records);
+    match targets.billed_within {
+        Some(_) => rows.extend(super::billing::rows(runs)),
+        None => rows.push(records),
+    }
     rows.push(none("calls held by two POPs at the end", runs.iter().map(|r| r.twice.len()).sum()));
     let stale = runs.iter().flat_map(|r| &r.calls).filter(|call| call.stale > 0);
     rows.push(none("calls disturbed by who no longer has them", stale.count()));
@@ -194,6 +199,20 @@ pub fn rows(runs: &[Run], targets: &Targets) -> Vec<Row> {
     rows.extend(targets.whole.into_iter().flat_map(|whole| super::sick::rows(runs, whole)));
     new_calls(&mut rows, runs, targets);
     rows
+}
+
+/// Takes the targets of times away, and adds how hard the limit was felt. All other targets stay.
+pub(super) fn allow_for_cpu_limit(rows: &mut Vec<Row>, runs: &[Run]) {
+    for row in rows.iter_mut().filter(|row| row.unit == "ms") {
+        row.target = None;
+    }
+    let sum: Option<f64> = runs.iter().map(|run| run.throttled_percent).sum();
+    rows.push(Row {
+        name: "time at the CPU limit".into(),
+        ours: sum.map_or(f64::NAN, |sum| (sum / runs.len() as f64).round()),
+        unit: "%",
+        target: None,
+    });
 }
 
 pub(super) fn process_rows(runs: &[Run]) -> [Row; 2] {
@@ -369,6 +388,19 @@ mod tests {
         fails(|r| r.calls[9].stale = 1, "disturbed");
         fails(|r| r.crashed.push("fra1".into()), "processes");
         fails(|r| r.short_calls[0].wrong = Some("503".into()), "new calls");
+    }
+
+    #[test]
+    fn a_cpu_limit_excuses_a_late_call_but_not_a_missing_record() {
+        let mut run = good();
+        run.calls.fill(account(9_000, None));
+        run.records.push("+1: no record".into());
+        let runs = [run];
+        let mut rows = rows(&runs, &targets());
+        allow_for_cpu_limit(&mut rows, &runs);
+        let failed = Vec::from_iter(rows.iter().filter(|row| !row.holds()).map(|row| &row.name));
+        assert_eq!(failed, ["calls without exactly one record"]);
+        assert_eq!(rows[2].figure(), "9 s");
     }
 
     #[test]

@@ -9,6 +9,7 @@ pub mod admin;
 mod apps;
 pub mod browsers;
 pub mod config;
+pub mod cpu_limit;
 pub mod desk;
 mod directory;
 pub mod flood;

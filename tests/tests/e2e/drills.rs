@@ -80,6 +80,35 @@ fn a_killed_pop_costs_no_call() {
     });
 }
 
+/// Returns the number of answered calls.
+async fn bills_each_call_once(drill: drill::Drill) -> Result<f64> {
+    let outcome = drill::perform(drill, &Settings::once()?, &mut Screen::stdout()).await?;
+    assert!(outcome.runs[0].flaws.is_empty(), "{:#?}", outcome.runs[0].flaws);
+    assert_holds(&outcome);
+    Ok(outcome.rows.iter().find(|row| row.name.contains("saw answered")).unwrap().ours)
+}
+
+#[test]
+fn calls_are_billed_once_although_their_pop_is_killed() {
+    run(async {
+        let mut drill = drill::find("billing")?;
+        drill.load.new.as_mut().unwrap().per_second = 5.0;
+        drill.faults.truncate(1);
+        drill.faults[0].at = Duration::from_secs(2);
+        drill.faults[0].lasts = Some(Duration::from_secs(2));
+        assert!(bills_each_call_once(drill).await? > 30.0);
+        Ok(())
+    });
+}
+
+#[test]
+fn long_five_thousand_calls_are_billed_once() {
+    run(async {
+        assert!(bills_each_call_once(drill::find("billing")?).await? >= 5_000.0);
+        Ok(())
+    });
+}
+
 #[test]
 fn a_site_that_falls_silent_costs_no_call() {
     run(async {
@@ -434,3 +463,28 @@ fn long_customers_are_called_back_within_a_minute_if_the_database_fails_too() {
 fn long_callers_who_hang_up_or_vanish_are_not_called_back() {
     calls_customers_back(|text| text.replace("hang_ups = 10", "hang_ups = 100, silent = 20"));
 }
+
+/// A process of its own, because the limit would hold back other tests in this one.
+#[test]
+fn a_cpu_limit_slows_a_drill_whose_times_are_then_only_reported() {
+    run(async {
+        let dir = tempfile::tempdir()?;
+        let file = dir.path().join("late.toml");
+        std::fs::write(&file, UNREACHABLE_TIMES)?;
+        let mut chaos = tokio::process::Command::new(bin_dir()?.join("chaos"));
+        let output = chaos.arg("run").arg(file).args(["--cpu", "15%", "--json"]).output().await?;
+        assert!(output.status.success(), "{output:?}");
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout)?;
+        let last = report["rows"].as_array().and_then(|rows| rows.last()).expect("a row");
+        assert_eq!(last["name"], "time at the CPU limit");
+        assert!(last["ours"].as_f64() > Some(0.0), "{last}");
+        Ok(())
+    });
+}
+
+const UNREACHABLE_TIMES: &str = "title = 'A drain'
+about = 'No gap is this short.'
+mesh = { rtt = '20ms', region = [{ name = 'eu', pops = ['fra1', 'fra2'] }] }
+load = { calls = 2, per_second = 10, flows = ['fra1 > fra2'] }
+fault = [{ at = '0s', do = 'drain', what = 'pop fra1' }]
+verdict = { preserved = '100 %', gap = { max = '1ms' }, two_way_for = '1s' }";

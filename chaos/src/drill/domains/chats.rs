@@ -8,12 +8,15 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::drill::file::Drill;
 use crate::lab::desk::Api;
 
 const PATH: &str = "/chat/web/messages";
 /// The rate at which a visitor may write for ever.
 const INTERVAL: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// For the first message, and for the last look at a chat.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The texts that a visitor sees, which are numbers.
@@ -29,31 +32,47 @@ pub(super) struct Visitors {
     /// Each returns its position, and how many messages it has written.
     writers: JoinSet<(usize, u32)>,
     stop: watch::Sender<bool>,
+    request_timeout: Duration,
 }
 
-async fn write(visitor: &Api, number: u32) -> Result<()> {
+async fn repeat<T, F: Future<Output = Result<T>>>(limit: Duration, request: impl Fn() -> F) -> T {
+    loop {
+        if let Ok(Ok(answer)) = timeout(limit, request()).await {
+            return answer;
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+async fn write(visitor: &Api, number: u32, limit: Duration) {
     let message = json!({ "id": format!("m{number}"), "text": number.to_string() });
-    timeout(REQUEST_TIMEOUT, visitor.send(&format!("POST {PATH}"), &message)).await?.map(drop)
+    let line = format!("POST {PATH}");
+    repeat(limit, || visitor.send(&line, &message)).await;
 }
 
 impl Visitors {
-    pub(super) fn new(api: &Api, count: u8) -> Self {
+    pub(super) fn new(drill: &Drill, api: &Api, count: u8) -> Self {
         let all =
             (0..count).map(|index| Api { address: api.address, token: format!("{index:032x}") });
-        Self { all: all.collect(), writers: JoinSet::new(), stop: watch::Sender::new(false) }
+        Self {
+            all: all.collect(),
+            writers: JoinSet::new(),
+            stop: watch::Sender::new(false),
+            request_timeout: drill.stretch(REQUEST_TIMEOUT),
+        }
     }
 
     pub(super) async fn start(&mut self) -> Result<()> {
+        let limit = self.request_timeout;
         for (position, visitor) in self.all.iter().cloned().enumerate() {
-            write(&visitor, 1).await.context("a chat does not begin")?;
+            let first = write(&visitor, 1, limit);
+            timeout(RETRY_TIMEOUT, first).await.context("a chat does not begin")?;
             let mut stop = self.stop.subscribe();
             self.writers.spawn(async move {
                 let mut written = 1;
                 while timeout(INTERVAL, stop.changed()).await.is_err() {
                     written += 1;
-                    while write(&visitor, written).await.is_err() {
-                        sleep(RETRY_PAUSE).await;
-                    }
+                    write(&visitor, written, limit).await;
                 }
                 (position, written)
             });
@@ -72,7 +91,8 @@ impl Visitors {
     pub(super) async fn read(&self) -> Result<Vec<Chat>> {
         let mut chats = Vec::new();
         for visitor in &self.all {
-            let answer = timeout(REQUEST_TIMEOUT, visitor.get(PATH)).await??;
+            let answer = repeat(self.request_timeout, || visitor.get(PATH));
+            let answer = timeout(RETRY_TIMEOUT, answer).await.context("a chat cannot be read")?;
             let messages = answer.pointer("/state/messages").and_then(Value::as_array);
             let mut chat = Chat::default();
             for message in messages.context("no messages")? {

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::callers::{MENU_HZ, MUSIC_HZ};
 use super::refunds::MENU_KEY;
-use crate::drill::file::Domain;
+use crate::drill::file::{Domain, Drill};
 use crate::lab::desk::bot_services::{BotServices, redirect_to_bot};
 use crate::lab::desk::{Api, Desk};
 use crate::lab::{Mesh, admin};
@@ -24,6 +24,7 @@ const INSTANCE_PORT: u16 = 8_446;
 /// Debian puts it outside the `PATH` of ordinary users.
 pub(super) const HAPROXY_PATH: &str = "/usr/sbin/haproxy";
 const START_TIMEOUT: Duration = Duration::from_secs(20);
+const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 const HAPROXY: &str = "defaults
   timeout connect 1s
   timeout client 10m
@@ -44,9 +45,10 @@ pub(super) struct Deployment {
 }
 
 /// While no instance has a database, requests go to one that still runs, so that the bot can ask callers to wait.
-fn haproxy_config(address: SocketAddr, servers: &str) -> String {
+fn haproxy_config(drill: &Drill, address: SocketAddr, servers: &str) -> String {
+    let check_ms = drill.stretch(HEALTH_CHECK_TIMEOUT).as_millis();
     format!(
-        "{HAPROXY}frontend desk\n  bind {address}\n  default_backend healthy\n  \
+        "{HAPROXY}  timeout check {check_ms}\nfrontend desk\n  bind {address}\n  default_backend healthy\n  \
          use_backend running if {{ nbsrv(healthy) eq 0 }}\n\
          backend healthy\n  option httpchk GET /healthz\n{servers}\
          backend running\n  option httpchk HEAD /widget.js\n{servers}"
@@ -57,6 +59,7 @@ impl Deployment {
     /// `sounds` is the URL of the tones.
     pub(super) async fn start(
         mesh: &Mesh,
+        drill: &Drill,
         domain: &Domain,
         hotline: &str,
         sounds: &str,
@@ -103,7 +106,8 @@ impl Deployment {
             instances.push(instance);
             servers += &format!("  server {} {address}\n", node.region);
         }
-        std::fs::write(desk.dir.join("haproxy.cfg"), haproxy_config(desk.address, &servers))?;
+        let config = haproxy_config(drill, desk.address, &servers);
+        std::fs::write(desk.dir.join("haproxy.cfg"), config)?;
         let arguments = ["-db", "-n", "1000", "-f", "haproxy.cfg"].map(Into::into).into();
         let mut load_balancer = start_in(&desk.dir, "haproxy", HAPROXY_PATH, arguments)?;
         eventually("the load balancer reaches desk", START_TIMEOUT, async || {
@@ -132,8 +136,9 @@ impl Deployment {
         let link = format!("{}&no-password", self.desk.run(&format!("link {email}")).await?.trim());
         let page = browser.open_private(&link, include_str!("agent.js")).await?;
         page.wait_for("drill.click('Log in')").await?;
-        page.wait_for("drill.click('Start taking calls')").await?;
-        page.wait_for("document.body.innerText.includes('Waiting for a call')").await?;
+        let work = if takes_calls { "calls and messages" } else { "messages" };
+        page.wait_for(&format!("drill.click('Start taking {work}')")).await?;
+        page.wait_for("/Waiting for a (call|message)/.test(document.body.innerText)").await?;
         Ok(page)
     }
 

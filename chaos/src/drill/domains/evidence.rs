@@ -1,6 +1,7 @@
 //! Reads what a domain has stored, and adds it to a run together with what its callers heard.
 
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -27,6 +28,19 @@ use crate::lab::Mesh;
 const STORE_TIMEOUT: Duration = Duration::from_secs(75);
 /// What the lost region did this close to the fault may not have left it.
 const MARGIN: Duration = Duration::from_secs(1);
+
+/// Returns the files with the CDRs of these POPs, each with whether its POP is lost. The first CDR of a call counts.
+///
+/// A call's end reaches desk at once, but its CDR is provisional until the standbys have confirmed it. At a lost
+/// POP it stays so.
+fn find_cdr_files<'a>(
+    dir: &Path,
+    pops: impl Iterator<Item = (&'a str, bool)> + Clone,
+) -> Vec<(PathBuf, bool)> {
+    let file = |name| move |(pop, is_lost)| (dir.join("data").join(pop).join(name), is_lost);
+    let provisional = pops.clone().filter(|(_, is_lost)| *is_lost).map(file("provisional.jsonl"));
+    pops.map(file("cdr.jsonl")).chain(provisional.filter(|(path, _)| path.exists())).collect()
+}
 
 impl Centre<'_> {
     pub(super) async fn judge(
@@ -81,7 +95,10 @@ impl Centre<'_> {
         }
 
         excused.extend(self.find_interrupted_leads(outage).await?);
-        let leads = judge::check_leads(&called, self.domain.leads.into(), &excused);
+        let mut leads = judge::check_leads(&called, self.domain.leads.into(), &excused);
+        if !leads.is_empty() {
+            leads.push(self.describe_unusual_attempts(outage).await?);
+        }
         add_findings(&mut self.run, LEADS, self.domain.leads.into(), leads);
         run.crashed.extend(self.deployment.find_crashes());
         run.flaws.append(&mut self.run.flaws);
@@ -104,6 +121,16 @@ impl Centre<'_> {
             leads.extend(self.campaign.lead_of(number.context("a lead has no number")?));
         }
         Ok(leads)
+    }
+
+    async fn describe_unusual_attempts(&self, outage: &Outage) -> Result<String> {
+        let sql = format!(
+            "SELECT placed_at - {}, call_id, result FROM attempt \
+             WHERE result IS DISTINCT FROM 'answered' ORDER BY placed_at",
+            outage.unix_ms
+        );
+        let rows = self.deployment.query(&sql).await?.trim().replace('\n', ", ");
+        Ok(format!("unanswered attempts (ms after the fault|call|result): {rows}"))
     }
 
     fn judge_audio(
@@ -150,11 +177,10 @@ impl Centre<'_> {
                 .and_then(|(_, rest)| stamped(rest.split('"').next()?));
             ended.is_some_and(|at| (outage.unix_ms - at) % DAY_MS < MARGIN.as_millis())
         };
-        for site in mesh.sites() {
-            let file =
-                std::path::absolute(mesh.dir().join("data").join(&site.id).join("cdr.jsonl"))?;
+        let sites = mesh.sites().iter().map(|it| (it.id.as_str(), it.region == outage.region));
+        for (file, is_lost) in find_cdr_files(&std::path::absolute(mesh.dir())?, sites) {
             line += &format!(" {}", file.display());
-            if site.region == outage.region {
+            if is_lost {
                 held_back.extend(std::fs::read_to_string(file)?.lines().filter(is_recent));
             }
         }

@@ -54,6 +54,7 @@ struct Outage {
 /// Empty for a drill without domains.
 pub(super) struct Centres<'a> {
     all: Vec<Centre<'a>>,
+    recovery: Duration,
     two_way: Duration,
     outage: Option<Outage>,
     _peers: Option<(Browser, WebServer)>,
@@ -135,12 +136,13 @@ impl<'a> Centres<'a> {
                 screen.line(&format!("  the contact centre of {} starts", domain.name));
                 let services = bot_services.filter(|_| domain.refunds);
                 let centre =
-                    Centre::open(mesh, domain, position, &browser, &sounds.url, services).await;
+                    Centre::open(mesh, drill, position, &browser, &sounds.url, services).await;
                 all.push(centre.with_context(|| format!("domain {}", domain.name))?);
             }
             peers = Some((browser, sounds));
         }
-        Ok(Self { all, two_way: drill.verdict.two_way, outage: None, _peers: peers })
+        let recovery = drill.stretch(RECOVERY);
+        Ok(Self { all, recovery, two_way: drill.verdict.two_way, outage: None, _peers: peers })
     }
 
     pub(super) async fn fill(&mut self) -> Result<()> {
@@ -170,7 +172,7 @@ impl<'a> Centres<'a> {
 
     fn watch(&self, outage: &Outage) -> WatchPeriod {
         let fault = outage.began;
-        WatchPeriod { fault, end: fault + RECOVERY + self.two_way, two_way: self.two_way }
+        WatchPeriod { fault, end: fault + self.recovery + self.two_way, two_way: self.two_way }
     }
 
     /// Promotes the standby, and waits until desk works and the callers have been listened to.
@@ -205,14 +207,16 @@ impl<'a> Centres<'a> {
 impl<'a> Centre<'a> {
     async fn open(
         mesh: &Mesh,
-        domain: &'a Domain,
+        drill: &'a Drill,
         position: usize,
         browser: &Browser,
         sounds: &str,
         bot_services: Option<&'a BotServices>,
     ) -> Result<Self> {
+        let domain = drill.load.domains.get(position).context("no such domain")?;
         let hotline = format!("+1202555010{position}");
-        let deployment = Deployment::start(mesh, domain, &hotline, sounds, bot_services).await?;
+        let deployment =
+            Deployment::start(mesh, drill, domain, &hotline, sounds, bot_services).await?;
         let region = domain.regions.first().context("no region")?;
         let refunds =
             bot_services.map(|it| Refunds::new(mesh, it, region, &hotline, &deployment.api));
@@ -228,7 +232,7 @@ impl<'a> Centre<'a> {
             domain,
             hotline,
             callers,
-            visitors: Visitors::new(&deployment.api, domain.chats),
+            visitors: Visitors::new(drill, &deployment.api, domain.chats),
             written: Vec::new(),
             campaign,
             refunds: refunds.transpose()?,

@@ -44,6 +44,8 @@ pub struct Drill {
     pub sickness: bool,
     /// POPs shed new calls under overload, as they do outside the lab. On if a POP is lost or flooded.
     pub shedding: bool,
+    /// The share of the machine's CPU time that is left from the first call on, in percent.
+    pub cpu: Option<f64>,
     /// What is built.
     pub mesh: Regions,
     /// The calls that a drill places.
@@ -136,6 +138,14 @@ impl Load {
         Some((pop, calls.max(1)))
     }
 
+    fn has_only_carriers(&self) -> bool {
+        self.sipp + self.baresip == 0
+            && self.phones.is_none()
+            && self.browsers.is_none()
+            && self.domains.is_empty()
+            && self.flows.iter().all(|flow| ![MENU, QUEUE, ROOM].contains(&flow.to.as_str()))
+    }
+
     fn check_full_and_sparse(&self) -> Result<()> {
         if let Some(pop) = &self.full {
             let mut flows = self.flows.iter().filter(|f| f.from == *pop || f.to == *pop).peekable();
@@ -214,6 +224,8 @@ pub struct Targets {
     pub agent_answers: Limits,
     /// Until the phone of a customer who was dropped while talking rings.
     pub called_back: Limits,
+    /// How far the duration in a merged CDR may be from the carriers'. With it, only merged CDRs are judged.
+    pub billed_within: Option<Duration>,
 }
 
 /// Upper limits of a distribution.
@@ -358,6 +370,11 @@ impl Drill {
             );
         }
         Ok(())
+    }
+
+    /// Lengthens one of the drill's own timeouts in proportion to its shortage of CPU.
+    pub(super) fn stretch(&self, timeout: Duration) -> Duration {
+        self.cpu.map_or(timeout, |percent| timeout.mul_f64(100.0 / percent))
     }
 
     /// When the first fault begins, after the load is up.

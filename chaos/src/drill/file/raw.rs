@@ -16,7 +16,7 @@ use super::{
 use crate::drill::carriers::{Carriers, RawCarrier};
 use crate::drill::fault::{Fault, Target, Verb};
 use crate::drill::sick::RawWhole;
-use crate::drill::units::{duration, percent};
+use crate::drill::units::{cpu_share, duration, percent};
 use crate::lab::POPS_MAX;
 
 /// Calls of a drill; an endpoint holds 2,000.
@@ -32,6 +32,7 @@ pub(super) struct RawDrill {
     title: String,
     about: String,
     sickness: Option<bool>,
+    cpu: Option<String>,
     mesh: RawMesh,
     load: RawLoad,
     fault: Vec<RawFault>,
@@ -148,6 +149,7 @@ struct RawVerdict {
     agent_answers: RawLimits,
     #[serde(default)]
     called_back: RawLimits,
+    billed_within: Option<String>,
 }
 
 #[derive(Deserialize, Default)]
@@ -194,6 +196,10 @@ impl RawDrill {
             ensure!(load.new.is_some(), "verdict.new_calls: needs a [load.new] section");
         }
         ensure!(
+            verdict.billed_within.is_none() || load.has_only_carriers(),
+            "verdict.billed_within: needs only calls between the drill's own carriers"
+        );
+        ensure!(
             verdict.drain_gap == Limits::default() || !mesh.pairs.is_empty(),
             "verdict.drain_gap: needs pairs in a region; use gap instead"
         );
@@ -208,6 +214,7 @@ impl RawDrill {
             about,
             sickness: self.sickness.unwrap_or(loses_pop),
             shedding: loses_pop || has_flood,
+            cpu: self.cpu.as_deref().map(cpu_share).transpose().context("cpu")?,
             mesh,
             load,
             faults,
@@ -410,6 +417,8 @@ impl RawVerdict {
             pop_refuses: self.pop_refuses.checked().context("pop_refuses")?,
             agent_answers: self.agent_answers.checked().context("agent_answers")?,
             called_back: self.called_back.checked().context("called_back")?,
+            billed_within: (self.billed_within.map(|text| duration(&text)).transpose())
+                .context("billed_within")?,
         })
     }
 }

@@ -67,6 +67,7 @@ pub(super) async fn run(
     screen: &mut Screen,
 ) -> Result<Run> {
     let mut runner = Runner::open(drill, context).await?;
+    context.limit_cpu()?;
     runner.enter_menu().await?;
     screen.line(&format!("  {}{} callers are in the menu", context.label, runner.callers.len()));
     sleep(drill.first_fault()).await;

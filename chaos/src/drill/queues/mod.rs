@@ -78,6 +78,7 @@ pub(super) async fn run(
 ) -> Result<Run> {
     let music = Prompts::cut(1)?.file("/0.wav").context("no music")?;
     let mut runner = Runner::open(drill, context, music).await?;
+    context.limit_cpu()?;
     let line = runner.form_line().await?;
     screen.line(&format!("  {}{} callers are in the queue", context.label, line.len()));
     let interval = (RING + TALK) / u32::try_from(runner.employees.len())?;

@@ -87,6 +87,7 @@ pub(super) async fn run(
     screen: &mut Screen,
 ) -> Result<Run> {
     let mut stage = Stage::open(Mesh::start(context.topology).await?, "").await?;
+    context.limit_cpu()?;
     let mut rooms = Vec::new();
     let kinds = SHAPES.into_iter().cycle().zip(drill.load.flows.iter().cycle());
     for (number, (shape, flow)) in (0..drill.load.calls).zip(kinds) {

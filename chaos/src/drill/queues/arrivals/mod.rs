@@ -46,6 +46,7 @@ pub(in crate::drill) async fn run(
         employee.page.set_status("available").await?;
     }
     let mut callers = Callers::start(&runner.mesh, drill, &runner.endpoints).await?;
+    context.limit_cpu()?;
     callers.connect_standing().await?;
     screen.line(&format!("  {}new callers are arriving", context.label));
     let wall = SystemTime::now() + drill.first_fault();
