@@ -27,6 +27,9 @@ const ENOUGH: u32 = 100;
 /// Probes may come later than announced by this share, and by what follows.
 const PROBE_TIMEOUT_FACTOR: f64 = 1.4;
 const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(25);
+/// After so much extension without a probe, the deadlines stand. An overloaded process is late all the time, and
+/// would otherwise never report a lost POP, without which that POP's calls do not move.
+const EXTENSION_MAX: Duration = Duration::from_secs(1);
 /// No echo comes on a path that works in one direction only.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(1);
 /// A report this much younger than our own suspicion refutes it.
@@ -57,6 +60,8 @@ pub(super) struct Path {
     media: LinkStats,
     media_before: LinkStats,
     pub(super) received_at: Option<Instant>,
+    /// How much later `received_at` is than the last probe, because this process was late.
+    extension: Duration,
     pub(super) expected_within: Duration,
     /// Nothing has come in time since then.
     pub(super) silent: Option<Instant>,
@@ -87,6 +92,7 @@ impl Path {
             media: LinkStats::default(),
             media_before: LinkStats::default(),
             received_at: None,
+            extension: Duration::ZERO,
             expected_within: Duration::from_secs(2),
             silent: None,
             echo: None,
@@ -136,6 +142,7 @@ impl Path {
             return;
         }
         self.received_at = Some(now);
+        self.extension = Duration::ZERO;
         self.silent = None;
         self.echo = Some((sequence, now));
         self.expected_within = Duration::from_millis(u64::from(probe.interval_ms.max(1)));
@@ -177,9 +184,10 @@ impl Path {
         Some(self.received_at? + timeout)
     }
 
-    /// Extends the deadlines by the time that this process was late.
+    /// Extends the deadlines by the time that this process was late. One long pause counts in full.
     pub(super) fn extend_deadlines(&mut self, late: Duration, now: Instant) {
-        if let Some(heard) = &mut self.received_at {
+        if let Some(heard) = self.received_at.as_mut().filter(|_| self.extension < EXTENSION_MAX) {
+            self.extension += late;
             *heard = (*heard + late).min(now);
         }
     }

@@ -66,6 +66,8 @@ pub struct Paths {
     commands: VecDeque<PathCommand>,
     random: u64,
     planned: Option<Instant>,
+    /// The end of the last pause. A timer that is still overdue must not count it again.
+    woken_at: Instant,
     oversleeps: u64,
     /// The number of peers that have calls.
     busy: u32,
@@ -84,6 +86,7 @@ impl Paths {
             commands: VecDeque::new(),
             random,
             planned: None,
+            woken_at: Instant::ZERO,
             oversleeps: 0,
             busy: 0,
             relays_requested: false,
@@ -268,10 +271,10 @@ impl Paths {
 
     /// Runs first after a pause of this process, so that the pause is not blamed on the paths.
     fn wake(&mut self, now: Instant) {
-        let Some(planned) = self.planned.filter(|planned| now - *planned > STALL_MIN) else {
-            return;
-        };
+        let planned = self.planned.map(|planned| planned.max(self.woken_at));
+        let Some(planned) = planned.filter(|planned| now - *planned > STALL_MIN) else { return };
         self.planned = None;
+        self.woken_at = now;
         self.oversleeps += 1;
         for (id, peer) in &mut self.peers {
             peer.paths.values_mut().for_each(|path| path.extend_deadlines(now - planned, now));

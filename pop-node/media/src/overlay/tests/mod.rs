@@ -513,3 +513,36 @@ fn a_pop_that_slept_finds_nobody_out_of_sight() {
     world.pops[0].handle_timeout(now);
     assert_eq!(unseen(&world, 0), [""; 0]);
 }
+
+#[test]
+fn a_pop_that_is_always_late_still_notices_a_lost_one() {
+    for step_ms in [60, 150, 450] {
+        let mut world = World::new(2, &two_disjoint());
+        let lost_at = world.now;
+        let peer = world.ids[1].clone();
+        while world.now - lost_at < Duration::from_secs(10) {
+            world.pops[0].poll_timeout();
+            world.now += Duration::from_millis(step_ms);
+            // As in the shell, an input comes before the timers that are overdue.
+            world.pops[0].handle_link(&peer, id(5, 5), false, world.now);
+            world.pops[0].poll_timeout();
+            world.pops[0].handle_timeout(world.now);
+            let silence = world.now - lost_at;
+            if silence > Duration::from_millis(2_500) {
+                assert_eq!(unseen(&world, 0), ["sin1"], "{step_ms} ms late, after {silence:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_stall_is_excused_once() {
+    let mut world = World::new(2, &two_disjoint());
+    world.wires.values_mut().for_each(|wire| wire.dead = [true; 2]);
+    world.run(Duration::from_millis(800));
+    world.now += Duration::from_millis(500);
+    world.pops[0].handle_link(&world.ids[1], id(5, 5), false, world.now);
+    world.pops[0].poll_timeout();
+    world.pops[0].handle_timeout(world.now);
+    assert_eq!((unseen(&world, 0), world.pops[0].oversleeps()), (vec!["sin1"], 1));
+}
