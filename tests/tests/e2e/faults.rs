@@ -189,7 +189,8 @@ fn both_phones_of_a_ringing_call_within_one_pop_are_told_when_it_dies() {
             };
             let mut scene = Scene::with(|_| {}, at_fra1).await?;
             let dir = tempfile::tempdir()?;
-            let anna = Phone::new("anna", scene.carrier("fra1")?, 47_400);
+            // Its connections come from this address, so that is where a new one goes (RFC 3261 §18.2.2).
+            let anna = Phone::new("anna", [127, 0, 0, 1].into(), 47_400);
             let mut anna = Phone { number: FRA, tcp, ..anna }.start(dir.path()).await?;
             let bert = Phone::new("bert", scene.carrier("iad1")?, 47_500);
             let bert = Phone { number: IAD, answers: false, tcp, ..bert };
