@@ -210,11 +210,14 @@ impl Driver {
                 let is_for_centres = concerns_centres(&update);
                 let is_for_apps =
                     pop_shell::outbox::concerns_apps(&update) || concerns_domains(&update);
+                let is_for_copies = pop_shell::outbox::copies::concerns_nodes(&update);
                 if let Err(gap) = self.node.view_mut().apply(update) {
                     tracing::error!(%gap, "cannot apply a validated update to the configuration cache");
                 }
                 if is_for_apps {
                     self.follow_apps();
+                } else if is_for_copies {
+                    self.outputs.events.copies().follow(self.node.view());
                 }
                 if is_for_centres {
                     self.centres.publish(self.node.view());
@@ -239,6 +242,7 @@ impl Driver {
                 if self.peers.get(&peer).is_some_and(|known| known.instance != instance) {
                     self.forget_process(&peer, now);
                 }
+                self.outputs.events.copies().receive(peer.clone(), instance, connection.clone());
                 let known = self.peers.entry(peer.clone()).or_default();
                 known.instance = instance;
                 known.paths.insert(path, connection.stable_id());

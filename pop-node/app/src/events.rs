@@ -8,6 +8,7 @@ use std::time::SystemTime;
 
 use pop_core::view::View;
 use pop_shell::drops::{Drops, Reason};
+use pop_shell::outbox::copies::Copies;
 use pop_shell::outbox::{Event, Outbox};
 use serde_json::Value;
 
@@ -55,6 +56,11 @@ impl Events {
 
     pub(super) fn follow(&self, view: &View) {
         self.outbox.follow(view);
+        self.copies().follow(view);
+    }
+
+    pub(super) fn copies(&self) -> &Copies {
+        self.outbox.copies()
     }
 
     /// Waits until all are on disk, and gives them a moment to leave.

@@ -94,15 +94,13 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
     let (settings, link) = link_settings(config, &handle, &drops, clock);
     let links = Links::start(credentials.clone(), overlay, settings, peers_in)?;
 
-    let mut settings = control_settings(config, &links);
-    settings.pop.runs_apps = true;
-    // An application node reports no POP as unreachable.
-    settings.unseen = watch::channel(BTreeSet::new()).1;
-    settings.outages_ms = None;
+    let settings = node_control_settings(config, &links);
     let (control_events, control_in) = mpsc::channel(EVENTS_MAX);
     let (driver_inputs, driver_inputs_in) = mpsc::channel(EVENTS_MAX);
     let key = apps.callback_key.as_deref();
     let callbacks = Callbacks::open(&config.data_dir, key, find_app(driver_inputs.clone()))?;
+    let taken_over = outbox.start_copies(config.id.clone(), config.residency, links.clone());
+    let callbacks = callbacks.with_copies(outbox.copies().clone(), taken_over);
     let eraser = Eraser::new(&config.data_dir, &outbox).with(callbacks.store());
     let speech = SpeechRegions::new(apps.speech.clone(), config.region.clone());
     let (desks, statuses) = pop_shell::facts::Desks::start(config.region.clone());
@@ -144,6 +142,15 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
     let outputs =
         Outputs { links, jobs, spool, stores, events, control: shared, drops, speech, desks };
     Ok((Driver::new(node, clock, media, centres, inputs, outputs), control))
+}
+
+fn node_control_settings(config: &Config, links: &Links) -> control::Settings {
+    let mut settings = control_settings(config, links);
+    settings.pop.runs_apps = true;
+    // An application node reports no POP as unreachable.
+    settings.unseen = watch::channel(BTreeSet::new()).1;
+    settings.outages_ms = None;
+    settings
 }
 
 fn start_jobs(

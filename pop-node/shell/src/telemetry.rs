@@ -388,6 +388,12 @@ table! {
         "Callbacks and voice messages that are being sent or wait for a retry";
     APP_CALLBACK_SPOOL_DROPS = Counter "pop_app_callback_spool_drops_total" Count
         "Callbacks that could not be saved on disk, and undelivered voice messages that were deleted {reason}";
+    APP_COPIES = Gauge "pop_app_copies" Count
+        "Undelivered events and callbacks that are copied to another node, uncopied, or held for another node {state}";
+    APP_COPIES_DROPPED = Counter "pop_app_copies_dropped_total" Count
+        "Undelivered events and callbacks for whose second copy there was no room";
+    APP_COPIES_TAKEN_OVER = Counter "pop_app_copies_taken_over_total" Count
+        "Events and callbacks of lost nodes that this node has taken over";
     APP_STREAM_MEMORY_SHORTAGES = Counter "pop_app_stream_memory_shortages_total" Count
         "Times that a media stream was held back or ended because all streams together had used up their memory";
     HTTP_CONNECTIONS_REFUSED = Counter "pop_http_connections_refused_total" Count

@@ -85,11 +85,20 @@ pub struct TicketEnd {
     pub wait_ms: u64,
     pub talk_ms: u64,
     pub hold_ms: u64,
+    /// Only of calls, and not from nodes of 0.4.0. They add up to less than `hold_ms` if some are missing.
+    pub holds: Vec<Hold>,
     pub offer_count: u32,
     pub offers: Vec<Offer>,
     pub recoveries: u32,
     pub consultations: u32,
     pub transfer_to: Option<MaybeKnown<Transfer>>,
+}
+
+/// A time after the answer in which the caller was connected with no agent.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Hold {
+    pub started_at: Time,
+    pub ended_at: Time,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -361,6 +361,9 @@ pub enum Order {
     },
     Withdraw {
         offer: u64,
+        /// The agent has asked for it. A router of 0.4.0 does not say so.
+        #[serde(default)]
+        is_declined: bool,
     },
     Hold {
         on: bool,

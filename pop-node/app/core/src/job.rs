@@ -28,8 +28,8 @@ pub enum Job {
     Load(Prompt),
     LoadRecording(Playback),
     Transcribe(Utterance),
-    /// Like `Transcribe`, for a voice message that no caller waits for.
-    TranscribeMessage(Sound),
+    /// Sends the app the text of a voice message by [`with_transcript`], or else the request as it is.
+    TranscribeMessage(Request, Sound),
     /// Opens a WebSocket. The three below belong to the job that opened it.
     Open(Url),
     Send(String),
@@ -70,6 +70,18 @@ pub struct Request {
     pub params: Vec<(String, String)>,
     /// The idempotency key is the same in a retry, and when another node repeats the step.
     pub key: String,
+}
+
+/// Turns the callback of a failed transcript into that of a completed one.
+pub fn with_transcript(mut request: Request, text: &str) -> Request {
+    for (name, value) in &mut request.params {
+        match name.as_str() {
+            "TranscriptionStatus" => "completed".clone_into(value),
+            "TranscriptionText" => text.clone_into(value),
+            _ => {}
+        }
+    }
+    request
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -93,6 +93,7 @@ struct Budget {
     menu_files: Arc<Semaphore>,
     callbacks: Permits,
     voicemail: Permits,
+    transcripts: Arc<Semaphore>,
 }
 
 struct Task {
@@ -106,7 +107,8 @@ struct Task {
 
 impl Jobs {
     /// Also resumes the callbacks that an earlier process has left.
-    pub fn new(settings: Settings, callbacks: Callbacks) -> (Self, mpsc::Receiver<JobReport>) {
+    pub fn new(settings: Settings, mut callbacks: Callbacks) -> (Self, mpsc::Receiver<JobReport>) {
+        let taken_over = callbacks.taken_over.take();
         let (reports, reported) = mpsc::channel(REPORTS_MAX);
         let tools = Arc::new(Tools {
             client: Client::default(),
@@ -120,7 +122,7 @@ impl Jobs {
             callbacks,
             budgets: Mutex::default(),
         });
-        callbacks::resume(tools.clone());
+        callbacks::resume(tools.clone(), taken_over);
         let stream_memory = Arc::new(Semaphore::new(settings.stream_bytes_max));
         let (sockets, cookies, prefetchers) = Default::default();
         (Self { tools, reports, sockets, stream_memory, cookies, prefetchers }, reported)
@@ -161,6 +163,9 @@ impl Jobs {
                 match job {
                     Job::Notify(request) => callbacks::start(task, request, None),
                     Job::Deliver(request, sound) => callbacks::start(task, request, Some(sound)),
+                    Job::TranscribeMessage(failed, sound) => {
+                        callbacks::start_transcript(task, failed, sound)
+                    }
                     job => self.spawn(task, job),
                 }
             }
@@ -211,6 +216,7 @@ impl Tools {
             menu_files: permits(MENU_FILES_MAX),
             callbacks: Permits::new(),
             voicemail: Permits::new(),
+            transcripts: permits(JOBS_MAX),
         });
         budget.clone()
     }
@@ -231,15 +237,14 @@ impl Task {
             Job::LoadRecording(playback) => {
                 Report::Sound(prompts.load_recording(self, playback).await?)
             }
-            Job::TranscribeMessage(sound) => {
-                speech.check_transcribe(&self.access)?;
-                Report::Transcript(speech.transcribe_message(client, sound).await?)
-            }
             Job::Transcribe(utterance) => {
                 speech.check_transcribe(&self.access)?;
                 Report::Transcript(speech.transcribe(client, &utterance).await?)
             }
-            Job::Notify(_) | Job::Deliver(..) | Job::RestoreCookies(_) => return Ok(None),
+            Job::Notify(_)
+            | Job::Deliver(..)
+            | Job::TranscribeMessage(..)
+            | Job::RestoreCookies(_) => return Ok(None),
             Job::Open(_) | Job::Send(_) | Job::Release(_) | Job::Close => return Ok(None),
         }))
     }

@@ -109,8 +109,12 @@ impl Eraser {
         let report = job.report.clone();
         let only_finds = wanted.validate_only;
         let started = std::thread::Builder::new().name("erase".into()).spawn(move || {
+            // Copies come first, because they move to the disk when their node is lost.
+            let copies = outbox.copies().erase(&|line| target.mask(line), only_finds);
             let mut found =
                 if only_finds { find(&dir, &target) } else { erase(&dir, &outbox, &target) };
+            found.records += copies;
+            found.left += if only_finds { copies } else { 0 };
             if let Some(store) = store {
                 store.erase(&target, only_finds, &mut found);
             }
@@ -132,8 +136,13 @@ pub struct Target {
 impl Target {
     /// Returns whether the number is a party in a JSON object with `app`, `from` and `to`.
     pub fn matches(&self, object: &serde_json::Value) -> bool {
-        let mut line = object.to_string().into_bytes();
-        self.covers(&line) && mask::mask(&mut line, &self.number).is_some()
+        self.mask(object.to_string().as_bytes()).is_some()
+    }
+
+    /// Returns the line without the number, if it has that.
+    fn mask(&self, line: &[u8]) -> Option<Vec<u8>> {
+        let mut masked = self.covers(line).then(|| line.to_vec())?;
+        mask::mask(&mut masked, &self.number).map(|_| masked)
     }
 
     fn covers(&self, line: &[u8]) -> bool {

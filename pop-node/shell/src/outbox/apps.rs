@@ -12,6 +12,7 @@ use pop_core::view::{View, ViewUpdate};
 use proto::control::{App, change, resource, resource_key};
 use tokio::sync::watch;
 
+use super::copies::Copies;
 use super::sink::{Refused, Target};
 use super::webhook::Webhook;
 use super::{Event, Queue, Settings, directory};
@@ -19,7 +20,7 @@ use crate::config::TlsFiles;
 use crate::telemetry as t;
 
 /// The names of `[[outbox]]` have no dot.
-const PREFIX: &str = "app.";
+pub(super) const PREFIX: &str = "app.";
 /// Each has a thread, which lasts as long as the process.
 const QUEUES_MAX: usize = 256;
 const QUEUE_BYTES_MAX: u64 = 256 << 20;
@@ -48,6 +49,7 @@ pub(super) struct AppQueues {
     identity: Option<TlsFiles>,
     destinations: watch::Sender<Destinations>,
     queues: Mutex<BTreeMap<String, Arc<Queue>>>,
+    pub(super) copies: Copies,
 }
 
 /// Returns whether an app may differ after the update.
@@ -123,7 +125,7 @@ impl AppQueues {
         if queues.len() >= QUEUES_MAX {
             return Err(io::Error::other(format!("{QUEUES_MAX} apps have an event queue here")));
         }
-        let queue = Queue::start(self.settings(app), &self.data_dir)?;
+        let queue = Queue::start(self.settings(app), &self.data_dir, self.copies.clone())?;
         queues.insert(app.to_owned(), queue.clone());
         Ok(queue)
     }

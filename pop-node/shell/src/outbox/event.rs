@@ -3,12 +3,14 @@
 use std::time::SystemTime;
 
 use app_core::node::{
-    PROGRAM_ENDED, PROGRAM_FAILED, PROGRAM_STARTED, RECORDING_FAILED, RECORDING_STORED,
+    PROGRAM_ENDED, PROGRAM_FAILED, PROGRAM_INPUT, PROGRAM_STARTED, RECORDING_FAILED,
+    RECORDING_STORED,
 };
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::json;
 
+use super::copies::{Item, Key, make_key};
 use crate::clock::rfc3339;
 
 /// A billable record. After a failure, several POPs may have one for a call.
@@ -20,12 +22,13 @@ pub const CALL_EGRESS_ENDED: &str = "call.egress_ended";
 /// A cap was reached, a closed destination was called, or calling has changed suddenly.
 pub const FRAUD_ALARM: &str = "fraud.alarm";
 /// `[[outbox]] events` may name these.
-pub const KINDS: [&str; 15] = [
+pub const KINDS: [&str; 16] = [
     CALL_ENDED,
     CALL_BILLED,
     CALL_EGRESS_ENDED,
     PROGRAM_STARTED,
     PROGRAM_FAILED,
+    PROGRAM_INPUT,
     PROGRAM_ENDED,
     RECORDING_STORED,
     RECORDING_FAILED,
@@ -70,6 +73,23 @@ impl Event {
 
     pub fn for_apps(self, apps: Vec<String>) -> Self {
         Self { apps, ..self }
+    }
+
+    /// An erasure does not change it.
+    pub(super) fn copy_key(&self, app: &str) -> Key {
+        make_key(&[app, &self.kind, &self.id, &self.time])
+    }
+
+    pub(super) fn to_copy(&self, app: &str) -> Item {
+        let line = self.line.clone();
+        Item { key: self.copy_key(app), app: app.to_owned(), line, ..Item::default() }
+    }
+
+    /// The app's name becomes that of a directory, and the line one of its file.
+    pub(super) fn from_copy(item: Item) -> Option<Self> {
+        let is_one_line = item.line.iter().filter(|byte| **byte == b'\n').count() == 1;
+        let event = Self::read(item.line.into()).filter(|_| is_one_line && !item.app.contains('/'));
+        Some(event?.for_apps(vec![item.app]))
     }
 
     /// Returns `None` for a line that is torn or damaged.

@@ -3,12 +3,14 @@
 //! Each `[[outbox]]` has a queue on disk (`spool`) and a thread (`worker`), so a destination that is slow or
 //! away delays neither calls nor another destination. An event leaves the queue only after it was
 //! acknowledged. Nothing here knows what events mean: a new kind needs a name in [`KINDS`] and a call of
-//! [`Outbox::store`]. An app with an `events_url` gets a queue of the same kind (`apps`).
+//! [`Outbox::store`]. An app with an `events_url` gets a queue of the same kind (`apps`), whose events an
+//! application node also keeps at another one (`copies`).
 
 mod apps;
 mod bucket;
 mod check;
 mod config;
+pub mod copies;
 mod diagnosis;
 mod event;
 mod nats;
@@ -24,16 +26,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use pop_core::view::View;
-use tokio::sync::Notify;
+use proto::id::PopId;
+use tokio::sync::{Notify, mpsc};
 
 use self::apps::AppQueues;
 pub use self::apps::concerns_apps;
 pub use self::check::{notes, problems};
 pub use self::config::Settings;
 pub(crate) use self::config::{OutboxFile, settings};
+use self::copies::{Copies, Item};
 pub use self::event::{CALL_BILLED, CALL_EGRESS_ENDED, CALL_ENDED, Event, FRAUD_ALARM, KINDS};
 use self::spool::Spool;
 use crate::config::TlsFiles;
+use crate::link::Links;
 use crate::telemetry as t;
 
 /// A stopping POP waits this long for its last events to leave.
@@ -50,6 +55,7 @@ pub struct Outbox {
 struct Queue {
     settings: Settings,
     spool: Mutex<Spool>,
+    copies: Copies,
     stored: Notify,
     /// Ends the delivery worker's pause between two batches.
     wake_worker: Notify,
@@ -64,11 +70,38 @@ impl Outbox {
         data_dir: &Path,
         identity: Option<TlsFiles>,
     ) -> io::Result<Self> {
-        let queues = all.iter().map(|settings| Queue::start(settings.clone(), data_dir));
+        let queues =
+            all.iter().map(|settings| Queue::start(settings.clone(), data_dir, Copies::default()));
         Ok(Self {
             queues: queues.collect::<io::Result<_>>()?,
             apps: Arc::new(AppQueues::start(data_dir, identity)?),
         })
+    }
+
+    /// Begins to copy the events of apps, and to deliver those of lost nodes. Returns the callbacks of lost nodes.
+    pub fn start_copies(&self, own: PopId, residency: bool, links: Links) -> mpsc::Receiver<Item> {
+        let mut taken_over = self.copies().start(own, residency, links);
+        let (sender, callbacks) = mpsc::channel(1);
+        let apps = self.apps.clone();
+        tokio::task::spawn_blocking(move || apps.queues().iter().for_each(|it| it.copy_backlog()));
+        let apps = self.apps.clone();
+        tokio::spawn(async move {
+            while let Some(mut items) = taken_over.recv().await {
+                let events = items.extract_if(.., |item| item.is_event());
+                let events = Vec::from_iter(events.filter_map(Event::from_copy));
+                let apps = apps.clone();
+                tokio::task::spawn_blocking(move || apps.store(&events));
+                for callback in items {
+                    // This fails only while the process ends.
+                    drop(sender.send(callback).await);
+                }
+            }
+        });
+        callbacks
+    }
+
+    pub fn copies(&self) -> &Copies {
+        &self.apps.copies
     }
 
     /// Learns the `events_url` of each app. It does not touch the disk.
@@ -138,10 +171,11 @@ fn directory(data_dir: &Path) -> PathBuf {
 }
 
 impl Queue {
-    fn start(settings: Settings, data_dir: &Path) -> io::Result<Arc<Self>> {
+    fn start(settings: Settings, data_dir: &Path, copies: Copies) -> io::Result<Arc<Self>> {
         let queue = Arc::new(Self {
             spool: Mutex::new(Spool::open(directory(data_dir).join(&settings.name))?),
             settings,
+            copies,
             stored: Notify::new(),
             wake_worker: Notify::new(),
             is_failing: AtomicBool::new(false),
@@ -167,7 +201,12 @@ impl Queue {
         if events.is_empty() {
             return;
         }
-        let appended = self.spool().append(events, self.settings.max_bytes);
+        let mut spool = self.spool();
+        // A slow disk must not delay the copies.
+        self.add_copies(events);
+        let appended = spool.append(events, self.settings.max_bytes);
+        self.remove_copies(events.iter().skip(*appended.as_ref().unwrap_or(&0)));
+        drop(spool);
         self.show_pending();
         self.stored.notify_one();
         let (reason, dropped) = match &appended {
@@ -184,6 +223,36 @@ impl Queue {
                 error,
                 "the outbox drops new events"
             );
+        }
+    }
+
+    /// Returns the app whose events it has, if they are copied.
+    fn copied_app(&self) -> Option<&str> {
+        self.settings.name.strip_prefix(apps::PREFIX).filter(|_| self.copies.is_started())
+    }
+
+    /// Returns whether all have found room. Copies change only under the lock of the spool.
+    fn add_copies(&self, events: &[Event]) -> bool {
+        let Some(app) = self.copied_app() else { return false };
+        events.iter().filter(|event| !self.copies.add(event.to_copy(app))).count() == 0
+    }
+
+    fn remove_copies<'a>(&self, events: impl Iterator<Item = &'a Event>) {
+        let Some(app) = self.copied_app() else { return };
+        events.for_each(|event| self.copies.remove(&event.copy_key(app)));
+    }
+
+    /// Copies what an earlier process has left on disk.
+    fn copy_backlog(&self) {
+        let mut last = 0;
+        loop {
+            let mut spool = self.spool();
+            let Some(next) = spool.segment_after(last) else { return };
+            // The delivery worker reports a segment that cannot be read.
+            if spool.read(next, usize::MAX).is_ok_and(|batch| !self.add_copies(&batch.events)) {
+                return;
+            }
+            last = next;
         }
     }
 

@@ -143,8 +143,14 @@ impl Spool {
     pub(super) fn peek(&mut self, events_max: usize) -> io::Result<Option<Batch>> {
         let waiting =
             self.segments.iter().find(|(number, length)| self.delivered(**number) < **length);
-        let Some((&segment, &length)) = waiting else { return Ok(None) };
-        let start = self.delivered(segment);
+        let segment = waiting.map(|(number, _)| *number);
+        segment.map(|segment| self.read(segment, events_max)).transpose()
+    }
+
+    /// Returns at most so many of the events that wait in a segment.
+    pub(super) fn read(&mut self, segment: u64, events_max: usize) -> io::Result<Batch> {
+        let length = self.segments.get(&segment).copied().unwrap_or_default();
+        let start = self.delivered(segment).min(length);
         let mut events = Vec::new();
         let mut damaged = 0;
         let mut offset = start;
@@ -172,7 +178,7 @@ impl Spool {
             }
         }
         let is_last = offset - start == self.pending_bytes();
-        Ok(Some(Batch { events, damaged, end: Position { segment, offset }, is_last }))
+        Ok(Batch { events, damaged, end: Position { segment, offset }, is_last })
     }
 
     /// Forgets all before `end`. After an error a later process may deliver it again.

@@ -92,6 +92,8 @@ impl DeliveryWorker {
         let mut spool = queue.spool();
         // They go to the end of the queue, where they hold up no other. Their old place is freed for it.
         spool.requeue(&batch, &refused.events).context("cannot write the queue")?;
+        let is_refused = |id: &str| refused.events.iter().any(|event| event.id == id);
+        queue.remove_copies(batch.events.iter().filter(|event| !is_refused(&event.id)));
         self.delivered += (batch.events.len() - refused.events.len()) as u64;
         queue.count_dropped("damaged", batch.damaged);
         spool.acknowledge(batch.end).context("cannot write the queue")?;

@@ -7,6 +7,12 @@ fn voicemail(url: &Url) -> Job {
     Job::Deliver(request(url), vec![0x6968; 2].into())
 }
 
+pub(super) fn message(url: &Url) -> Job {
+    let params = [("TranscriptionStatus", "failed"), ("TranscriptionText", "")];
+    let params = params.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    Job::TranscribeMessage(app_core::job::Request { params, ..request(url) }, vec![0; 100].into())
+}
+
 fn files(dir: PathBuf) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     let mut files: Vec<_> =
@@ -60,6 +66,27 @@ async fn a_callback_and_a_voicemail_outlast_their_node_without_secrets_on_disk()
         until("its files are gone", || node.pending().is_empty()).await;
         assert!(node.undelivered().is_empty());
     }
+}
+
+#[tokio::test]
+async fn a_transcript_is_reported_once_and_as_failed_if_its_node_stops_first() {
+    let unused = Path::new("unused");
+    let app = Server::start(vec![answer("200 OK", ""); 2]).await;
+    let engine = Server::start(vec![answer("200 OK", r#"{"text":"hello"}"#)]).await;
+    let mut node = Node::new(&app.url, unused, &format!("transcribe.url = '{}'", engine.url));
+    node.start(JobId(1), message(&app.url));
+    until("it is sent", || app.requests().len() == 1 && node.pending().is_empty()).await;
+    assert!(app.requests()[0].ends_with("TranscriptionStatus=completed&TranscriptionText=hello"));
+
+    let (_silent_engine, url) = listen("http").await;
+    let mut node = Node::new(&app.url, unused, &format!("transcribe.url = '{url}'"));
+    node.start(JobId(1), message(&app.url));
+    let Node { jobs, data_dir, access, .. } = node;
+    jobs.stop().await;
+    assert_eq!(app.requests().len(), 1);
+    let _node = Node::with_data(access, data_dir, unused, "");
+    until("the next process sends it", || app.requests().len() == 2).await;
+    assert!(app.requests()[1].ends_with("TranscriptionStatus=failed&TranscriptionText="));
 }
 
 #[tokio::test]

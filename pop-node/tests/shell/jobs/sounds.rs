@@ -2,6 +2,7 @@ use app_core::job::{Phrase, Prompt, Reason, Utterance};
 use app_core::recording::Playback;
 use app_core::sound::encode_wav;
 
+use super::callbacks::message;
 use super::*;
 
 fn say(text: &str) -> Job {
@@ -306,7 +307,8 @@ fn gather(language: &str) -> Job {
 async fn a_server_gets_the_language_as_whisper_knows_it() {
     let engine = Server::start(vec![answer("200 OK", r#"{"text":"yes"}"#); 7]).await;
     let config = format!("transcribe.url = '{}'", engine.url);
-    let mut node = Node::new(&engine.url, Path::new("unused"), &config);
+    let app = Server::start(vec![answer("200 OK", "")]).await;
+    let mut node = Node::new(&app.url, Path::new("unused"), &config);
     for (job, expected) in [
         (gather(""), Some("en")),
         (gather("cmn-Hans-CN"), Some("zh")),
@@ -314,7 +316,7 @@ async fn a_server_gets_the_language_as_whisper_knows_it() {
         (gather("nb-NO"), Some("no")),
         (gather("fil-PH"), Some("tl")),
         (gather("DE-de"), Some("de")),
-        (Job::TranscribeMessage(vec![0; 100].into()), None),
+        (message(&app.url), None),
     ] {
         assert_eq!(node.work(job).await, Ok(Report::Transcript("yes".into())));
         let request = engine.requests().pop().unwrap();
@@ -429,10 +431,11 @@ async fn an_engine_outside_an_apps_domain_gets_nothing_and_one_without_a_region_
         let engine = Server::start(vec![answer("400 X", ""); 3]).await;
         let table = format!("{{ url = '{}'{region} }}", engine.url);
         let text = format!("say = {table}\ntranscribe = {table}");
-        let mut node = Node::new(&engine.url, Path::new("unused"), &text);
+        let app = Server::start(vec![answer("200 OK", "")]).await;
+        let mut node = Node::new(&app.url, Path::new("unused"), &text);
         node.access.app = "line".into();
         node.access.regions = regions.iter().copied().map(String::from).collect();
-        for job in [say("Hallo"), gather(""), Job::TranscribeMessage(vec![0; 100].into())] {
+        for job in [say("Hallo"), gather(""), message(&app.url)] {
             let fault = node.work(job).await.unwrap_err();
             assert_eq!(fault.detail.contains(refusal), warning == refusal, "{fault}");
         }

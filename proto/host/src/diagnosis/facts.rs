@@ -339,6 +339,8 @@ pub enum Activity {
     Callback,
     /// Fetching the sound files of a menu before calls need them.
     Prompt,
+    /// Copying an app's undelivered events and callbacks to another node. The subject is the app.
+    Copying,
     /// The subject is a directory on the node.
     Recording,
     /// The subject is the location of a recording store.

@@ -22,6 +22,7 @@ use crate::router::LinkId;
 
 pub const PROGRAM_STARTED: &str = "program.started";
 pub const PROGRAM_FAILED: &str = "program.failed";
+pub const PROGRAM_INPUT: &str = "program.input";
 pub const PROGRAM_ENDED: &str = "program.ended";
 pub const RECORDING_STORED: &str = "recording.stored";
 pub const RECORDING_FAILED: &str = "recording.failed";

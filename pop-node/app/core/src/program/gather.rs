@@ -3,10 +3,11 @@
 use std::mem::{replace, take};
 
 use super::player::Player;
-use super::{JOB_TIMEOUT_FRAMES, Outbox, Program, Stage, State};
+use super::{Effect, JOB_TIMEOUT_FRAMES, Outbox, Program, Stage, State};
 use crate::document::Gather;
 use crate::job::{Fault, Job, JobId, Reason, Utterance};
 use crate::sound::{Frame, RATE, SILENCE, VoiceDetector, level};
+use crate::webhook::urls::find_event;
 
 /// Samples kept from before speech is detected, since words begin softly.
 const LEAD_IN: usize = RATE * 2 / 5;
@@ -193,6 +194,9 @@ impl Program {
             self.notify(verb.partial_result.as_ref(), &key, &params);
         }
         let action = verb.action.filter(|_| chose || verb.action_on_empty);
+        if let Some(name) = action.as_ref().and_then(|hook| find_event(&hook.url, &digits)) {
+            self.outbox.push(Effect::ReportInput { step: self.step_key(), name });
+        }
         let key = String::from_iter(key);
         let mut params = Vec::new();
         if speech.is_empty() && verb.takes_keys {

@@ -313,7 +313,6 @@ impl Program {
     /// Returns whether the call has ended and all notifications have been sent.
     pub fn is_finished(&self) -> bool {
         let awaits = self.state.recordings.iter().any(|recording| recording.callback.is_some());
-        let awaits = awaits || !self.state.transcriptions.is_empty();
         self.has_ended()
             && self.outbox.effects.is_empty()
             && (!awaits || self.frames > LINGER_FRAMES)
@@ -545,7 +544,6 @@ impl Program {
             report if self.awaits_wait_sound(job) => self.take_wait_sound(report),
             report if self.awaits_music(job) => self.store_music(report),
             report if self.lookup_job == Some(job) => self.finish_lookup(report),
-            report if self.awaits_transcript(job) => self.finish_transcript(job, report),
             Report::Document { url, xml } if awaited => self.run(xml, Some(&url)),
             Report::Sound(sound) if awaited => self.begin_audio_reply(sound),
             Report::Cookies(cookies) => self.keep_cookies(cookies),

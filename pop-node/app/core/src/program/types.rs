@@ -176,6 +176,11 @@ pub enum Effect {
         id: String,
         data: Map<String, Value>,
     },
+    /// The caller has keyed what a Gather wants reported under this name.
+    ReportInput {
+        step: String,
+        name: String,
+    },
     /// Whether streams need both tracks from a tap, because the caller talks with somebody else.
     Listen(bool),
     /// A resumed program repeats it with the same number for each recording that runs.

@@ -260,7 +260,7 @@ impl Router {
         let result = match entry.holder {
             _ if entry.released_until.is_some() => OfferResult::Void,
             Holder::Program(link) => {
-                self.send_order(link, &entry.id, Order::Withdraw { offer });
+                self.send_order(link, &entry.id, Order::Withdraw { offer, is_declined: false });
                 entry.paused_until = Some(self.clock.now + NO_REPLY_PAUSE);
                 OfferResult::NoReply
             }

@@ -144,7 +144,7 @@ impl Router {
                 };
                 offer.is_declined = true;
                 offer.deadline = now + REPLY_TIMEOUT;
-                Order::Withdraw { offer: offer.number }
+                Order::Withdraw { offer: offer.number, is_declined: true }
             }
             Action::Hold(on) if on == is_held && last.is_none() => return Ok(()),
             Action::Hold(on) => Order::Hold { on },

@@ -118,6 +118,7 @@ impl Router {
             wait_ms: entry.answered_at.unwrap_or(unix_ms).saturating_sub(ticket.entered_at),
             talk_ms: history.talk_ms,
             hold_ms: history.hold_ms,
+            holds: Vec::new(),
             offer_count: history.offer_count,
             offers: history.offers.clone(),
             recoveries: 0,

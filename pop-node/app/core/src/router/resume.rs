@@ -134,7 +134,11 @@ impl Router {
                 if let (Holder::Program(link), Some(offer), None) =
                     (entry.holder, entry.offer(), entry.released_until)
                 {
-                    router.send_order(link, &id, Order::Withdraw { offer: offer.number });
+                    router.send_order(
+                        link,
+                        &id,
+                        Order::Withdraw { offer: offer.number, is_declined: false },
+                    );
                     router.end_offer(entry, OfferResult::Void);
                 }
             });

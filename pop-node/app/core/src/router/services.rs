@@ -156,7 +156,7 @@ impl Router {
             // With `once`, the end of the offer is the end of the ticket.
             let is_once = entry.service.as_ref().is_some_and(|service| service.is_once);
             if let Some(offer) = entry.offer().filter(|_| is_once).map(|offer| offer.number) {
-                self.send_order(link, id, Order::Withdraw { offer });
+                self.send_order(link, id, Order::Withdraw { offer, is_declined: false });
             }
             return Err(Error::Conflict("the call-back is being dialled"));
         }

@@ -24,6 +24,13 @@ pub fn parse(text: &str, base: Option<&Url>) -> Result<Url, ParseError> {
     Ok(url)
 }
 
+/// Returns the `NAME` of `#event=NAME&digits=KEYS` if these are the keys. Nodes of 0.4.0 ignore such a fragment.
+pub fn find_event(url: &str, digits: &str) -> Option<String> {
+    let pairs = url::form_urlencoded::parse(url.split_once('#')?.1.as_bytes());
+    let find = |name: &str| pairs.filter(|(key, _)| key == name).last().map(|(_, value)| value);
+    find("event").filter(|_| find("digits").is_some_and(|keys| keys == digits)).map(Into::into)
+}
+
 /// Returns the path and query for the request line.
 pub fn target(url: &Url) -> String {
     let flags = url.fragment().and_then(|fragment| fragment.strip_prefix(QUOTES));

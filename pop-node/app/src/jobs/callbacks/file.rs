@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, anyhow};
 use app_core::job::{Method, Request};
 use app_core::sound::Sound;
+use app_core::webhook::CookieJar;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -71,6 +72,19 @@ pub(super) fn describe(callback: &Callback) -> Value {
         "from": find("From"),
         "to": find("To"),
     })
+}
+
+pub(super) fn encode_request(callback: &Callback) -> Result<Vec<u8>> {
+    let Request { url, method, params, key } = &callback.request;
+    let is_get = *method == Method::Get;
+    Ok(serde_json::to_vec(&(url.as_str(), is_get, params, key, &callback.cookies))?)
+}
+
+pub(super) fn decode_request(json: &[u8]) -> Result<(Request, CookieJar)> {
+    let (url, is_get, params, key, cookies): (String, bool, _, _, _) =
+        serde_json::from_slice(json)?;
+    let method = if is_get { Method::Get } else { Method::Post };
+    Ok((Request { url: url.parse()?, method, params, key }, cookies))
 }
 
 pub(super) struct KeyFiles {
@@ -194,9 +208,7 @@ impl Key {
     }
 
     pub(super) fn encode(&self, callback: &Callback) -> Result<Vec<u8>> {
-        let Request { url, method, params, key } = &callback.request;
-        let is_get = *method == Method::Get;
-        let request = serde_json::to_vec(&(url.as_str(), is_get, params, key, &callback.cookies))?;
+        let request = encode_request(callback)?;
         Ok(serde_json::to_vec(&json!({
             "app": callback.app,
             "tenant": callback.tenant,
@@ -220,15 +232,13 @@ impl Key {
             return Ok(None);
         }
         let opened = self.open(&STANDARD.decode(text("request")?)?)?;
-        let (url, is_get, params, key, cookies): (String, bool, _, _, _) =
-            serde_json::from_slice(&opened)?;
-        let method = if is_get { Method::Get } else { Method::Post };
+        let (request, cookies) = decode_request(&opened)?;
         Ok(Some(Callback {
             name: name.to_owned(),
             app: text("app")?,
             tenant: text("tenant")?,
             created_unix_ms: field("created_unix_ms")?.as_u64().unwrap_or_default(),
-            request: Request { url: url.parse()?, method, params, key },
+            request,
             cookies,
             voicemail,
             erased: <_>::default(),

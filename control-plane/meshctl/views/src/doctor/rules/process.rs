@@ -12,6 +12,8 @@ use crate::doctor::gather::Facts;
 
 /// Uploads and events are retried within a second, so a single failure delays nothing.
 pub(super) const RETRIES_MIN: u64 = 2;
+/// A node checks its copies each second, and replaces a lost standby within a few.
+const COPY_CHECKS_MIN: u64 = 10;
 const APPS_NAMED_MAX: usize = 5;
 
 pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
@@ -133,6 +135,7 @@ fn failing(failure: &Failure, facts: &Facts) -> Option<Finding> {
             Finding::new("callbacks_failing", sentence, fix).of_app(subject).because(attempts)
         }
         Activity::Prompt if *count >= RETRIES_MIN => prompt_unavailable(subject).because(attempts),
+        Activity::Copying if *count >= COPY_CHECKS_MIN => copies_missing(subject),
         Activity::Recording => {
             let sentence =
                 "Calls are not being recorded, because the node cannot write to its disk.";
@@ -167,13 +170,18 @@ fn failing(failure: &Failure, facts: &Facts) -> Option<Finding> {
         Activity::CdrRetention => cdr_retention_failing(subject),
         Activity::CdrClaim => cdr_merge_failing(),
         Activity::EmergencyCall => super::emergency::failed_call(failure).because(calls),
-        Activity::Prompt | Activity::Upload | Activity::Delivery | Activity::Unknown => {
-            return None;
-        }
+        _ => return None,
     };
     let finding =
         finding.because(detail.clone()).last_seen(failure.last_seconds_ago).of_subject(subject);
     Some(Finding { calls: failure.calls.clone(), ..finding })
+}
+
+fn copies_missing(app: &str) -> Finding {
+    let sentence = "Undelivered events or callbacks of the app exist on one node only.";
+    let fix =
+        "Repair the app's receiver, or the link to another application node that may run the app.";
+    Finding::new("copies_missing", sentence, fix).of_app(app)
 }
 
 fn cdr_retention_failing(file: &str) -> Finding {

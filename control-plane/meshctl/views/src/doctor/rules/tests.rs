@@ -135,6 +135,8 @@ fn failing_work_is_reported_unless_a_retry_has_not_failed_yet() {
         callbacks_failing {"activity":"callback","count":1}
         {"activity":"prompt","count":1}
         prompt_unavailable {"activity":"prompt","count":2}
+        {"activity":"copying","count":2}
+        copies_missing {"activity":"copying","count":10}
         cdr_merge_failing {"activity":"cdr_claim","count":1}
         cdr_retention_failing {"activity":"cdr_retention","count":1}
         recording_dropped {"activity":"recording","count":1}

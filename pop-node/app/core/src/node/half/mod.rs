@@ -40,7 +40,7 @@ use super::leg::Leg;
 use super::record::{Record, Status, account};
 use super::saved::{PlacementParams, SavedCall};
 use super::shared::Shared;
-use super::types::{Command, PROGRAM_ENDED, PROGRAM_FAILED, PROGRAM_STARTED};
+use super::types::{Command, PROGRAM_ENDED, PROGRAM_FAILED, PROGRAM_INPUT, PROGRAM_STARTED};
 use crate::centre::to_fields;
 use crate::job::{Fault, Job, JobId, Method};
 use crate::program::{Context, Effect, GuestStage, Input, Program, Source};
@@ -304,6 +304,7 @@ impl Half {
             Effect::Hold(is_held) => self.hold(is_held),
             Effect::Ticket(message) => self.update_ticket(message, shared),
             Effect::TicketEvent { kind, id, data } => self.announce_ticket(kind, id, data, shared),
+            Effect::ReportInput { step, name } => self.announce_input(&step, &name, shared),
             Effect::Listen(wanted) => self.listen(wanted, shared),
             Effect::StartRecording { number, tracks } => {
                 self.record_for_program(number, tracks, shared, now)
@@ -354,6 +355,15 @@ impl Half {
 
     fn announce(&self, kind: &'static str, name: &str, shared: &mut Shared) {
         self.announce_with(kind, name, &(), shared);
+    }
+
+    fn announce_input(&self, step: &str, name: &str, shared: &mut Shared) {
+        self.announce_with(
+            PROGRAM_INPUT,
+            &format!("input-{step}"),
+            &json!({ "name": name }),
+            shared,
+        );
     }
 
     fn announce_with(
@@ -424,15 +434,18 @@ impl Half {
         self.suspended = None;
         self.detach(shared, now);
         self.report_status(status.label(), shared, now);
-        if let Some(Placing { congestion, .. }) = self.placing.take() {
+        let mut sip_status = None;
+        if let Some(Placing { congestion, peer_status, .. }) = self.placing.take() {
             self.record.congestion = congestion;
+            sip_status = peer_status;
             self.feed(Input::CustomerRefused(self.refusal(), congestion), now);
         }
         self.stop_recordings(shared, now);
         self.feed(Input::Ended, now);
         if self.planned.is_none() {
             let outcome = self.program.as_ref().and_then(Program::outcome);
-            self.announce_with(PROGRAM_ENDED, "ended", &json!({ "outcome": outcome }), shared);
+            let more = json!({ "outcome": outcome, "sip_status": sip_status });
+            self.announce_with(PROGRAM_ENDED, "ended", &more, shared);
         }
     }
 

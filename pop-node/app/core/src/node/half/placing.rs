@@ -32,6 +32,8 @@ pub(crate) struct Placing {
     events: Vec<&'static str>,
     /// Set only while nothing shows that the callee has rung.
     pub(super) congestion: Option<Congestion>,
+    /// The status with which the last trunk that was tried has rejected the call.
+    pub(super) peer_status: Option<u32>,
 }
 
 fn read_congestion(reject: &CallReject) -> Option<Congestion> {
@@ -44,6 +46,12 @@ fn read_congestion(reject: &CallReject) -> Option<Congestion> {
     })
 }
 
+/// A POP names its own causes in snake case, such as `no_route`, and passes on a peer's reason phrase.
+fn is_from_peer(reject: &CallReject) -> bool {
+    let is_name = reject.reason.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
+    reject.reason.is_empty() || !is_name
+}
+
 impl Placing {
     pub(crate) fn new(
         candidates: Vec<(PopId, TrunkId)>,
@@ -54,6 +62,7 @@ impl Placing {
             // This remains if none of their POPs can be reached.
             congestion: (!candidates.is_empty()).then_some(Congestion::Unreachable),
             candidates: candidates.into(),
+            peer_status: None,
             trunk: None,
             first_response_by: None,
             ring,
@@ -128,6 +137,7 @@ impl Half {
         };
         placing.trunk = Some(trunk);
         placing.congestion = None;
+        placing.peer_status = None;
         placing.first_response_by = Some(now + FIRST_RESPONSE_TIMEOUT);
         self.note_owner(&pop, shared);
         self.owner = Some(shared.open(pop, User::Half(self.key)));
@@ -172,6 +182,7 @@ impl Half {
                     placing.candidates.clear();
                 }
                 placing.congestion = read_congestion(&reject).filter(|_| !has_rung);
+                placing.peer_status = is_from_peer(&reject).then_some(reject.status);
                 self.ending = Some(GuestStage::Refused(reject.status));
                 self.try_next(Status::of_refusal(reject.status), shared, now);
             }

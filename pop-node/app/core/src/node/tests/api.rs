@@ -150,6 +150,19 @@ fn snapshot_with_pbx() -> ViewUpdate {
 }
 
 #[test]
+fn the_end_of_a_placed_call_has_the_sip_status_only_if_that_is_the_carriers() {
+    for (reason, expected) in [("Not Found", Some(404)), ("no_route", None)] {
+        let mut world = World::new();
+        world.ask("acme", "Calls", PLACE);
+        let reject = CallReject { status: 404, reason: reason.into(), ..CallReject::default() };
+        for _each_route in 0..2 {
+            world.send_kind(&world.last_opened(), Kind::Reject(reject.clone()));
+        }
+        assert_eq!(world.events_of(PROGRAM_ENDED)[0].1["sip_status"].as_u64(), expected);
+    }
+}
+
+#[test]
 fn a_placed_call_reports_congestion_only_if_the_callee_has_not_rung() {
     for (has_rung, status, reason, q850, expected) in [
         (false, 503, "Service Unavailable", None, Some("carrier")),

@@ -142,7 +142,7 @@ impl World {
         self.send_kind(line, Kind::Program(Box::new(message)));
     }
 
-    fn events_of(&self, wanted: &str) -> Vec<(&str, &serde_json::Value)> {
+    pub(super) fn events_of(&self, wanted: &str) -> Vec<(&str, &serde_json::Value)> {
         let events = self.done.iter().filter_map(|(_, done)| match done {
             Command::Event { kind, id, data } if *kind == wanted => Some((id.as_str(), data)),
             _ => None,

@@ -107,10 +107,10 @@ impl Program {
                 let failure = OfferFailure::Void;
                 saved.current.failed_offer = Some(FailedOffer { offer, agent, failure });
             }
-            (Order::Withdraw { offer }, CallState::Offered { offer: ringing, .. })
+            (Order::Withdraw { offer, is_declined }, CallState::Offered { offer: ringing, .. })
                 if offer == ringing =>
             {
-                // A decline arrives as a withdrawal.
+                saved.is_declined = is_declined;
                 saved.open_transfer();
                 self.handle_failure(OfferFailure::Void)
             }

@@ -137,10 +137,10 @@ impl Program {
                 let failure = OfferFailure::Void;
                 consulted.current.failed_offer = Some(FailedOffer { offer, agent, failure });
             }
-            // A decline arrives as a withdrawal.
-            (Order::Withdraw { offer }, CallState::Offered { offer: ringing, .. })
+            (Order::Withdraw { offer, is_declined }, CallState::Offered { offer: ringing, .. })
                 if offer == ringing =>
             {
+                consulted.is_declined = is_declined;
                 self.fail_consultation_offer(OfferFailure::Void, PartyState::Busy)
             }
             (Order::End, CallState::Active { .. }) => self.end_consultation(PartyState::Ended),

@@ -33,7 +33,7 @@ use crate::centre::{CallState, Capture, Ticket, TicketCall, TicketKind, ToRouter
 use crate::document::{Document, Enqueue, Hook, Verb};
 use crate::job::{Fault, Reason};
 
-/// Room in the state for the offers that a ticket collects.
+/// Room in the state for the offers and holds that a ticket collects.
 const TICKET_GROWTH_BYTES: usize = 2 << 10;
 
 #[derive(Debug)]

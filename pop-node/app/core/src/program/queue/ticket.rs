@@ -15,6 +15,8 @@ use crate::program::{Effect, Program};
 
 /// The event lists this many of the latest offers.
 const OFFERS_MAX: usize = 8;
+/// The event lists this many of the first holds.
+const HOLDS_MAX: usize = 16;
 /// An agent who hangs up sooner has dropped the call, and has not served the caller.
 pub(super) const DROP_MS: u64 = 2_000;
 
@@ -30,12 +32,18 @@ pub(super) struct SavedTicket {
     pub(super) agent: Option<String>,
     pub(super) talk_ms: u64,
     pub(super) hold_ms: u64,
+    /// The start and the end of each.
+    #[serde(default)]
+    pub(super) holds: Vec<(u64, u64)>,
     /// The talk and hold time since `entered_at` that earlier tickets have reported.
     pub(super) served_ms: u64,
     /// The hold continues after the current recovery.
     pub(super) was_held: bool,
     pub(super) offers: Vec<OfferRecord>,
     pub(super) offer_count: u32,
+    /// The agent has declined the offer that is being ended.
+    #[serde(skip)]
+    pub(super) is_declined: bool,
     pub(super) recoveries: u32,
     /// Set while somebody is rung: when to give up if the owner reports nothing.
     pub(super) ring_until: Option<u64>,
@@ -149,8 +157,23 @@ impl SavedTicket {
             CallState::Held { .. } | CallState::Recovering { .. } => self.hold_ms += elapsed,
             _ => {}
         }
+        if !matches!(self.current.state, CallState::Active { .. }) {
+            self.add_hold(now);
+        }
         self.current.state = state;
         self.current.since = now;
+    }
+
+    /// Takes the part of the current state that follows the first answer.
+    fn add_hold(&mut self, now: u64) {
+        let start = self.answered_at.map_or(now, |at| at.max(self.current.since));
+        let has_room = self.holds.len() < HOLDS_MAX;
+        match self.holds.last_mut() {
+            _ if start >= now => {}
+            Some((_, end)) if *end >= start => *end = now,
+            _ if has_room => self.holds.push((start, now)),
+            _ => {}
+        }
     }
 
     pub(super) fn add_offer(&mut self, agent: String, at: u64) {
@@ -162,7 +185,9 @@ impl SavedTicket {
     /// Returns the ticket to its place after an offer.
     pub(super) fn fail_offer(&mut self, failure: OfferFailure, now: u64) {
         let CallState::Offered { agent, offer } = self.current.state.clone() else { return };
+        let is_declined = std::mem::take(&mut self.is_declined);
         self.end_offer(match failure {
+            _ if is_declined => "declined",
             OfferFailure::Missed => "missed",
             OfferFailure::NoPhone => "no_phone",
             OfferFailure::Void => "void",
@@ -183,6 +208,7 @@ impl SavedTicket {
             self.agent = None;
             self.talk_ms = 0;
             self.hold_ms = 0;
+            self.holds.clear();
             self.end_offer("dropped");
         }
     }
@@ -231,6 +257,10 @@ impl SavedTicket {
             result: offer.result.clone(),
             call_id: offer.call_id.clone(),
         };
+        let describe_hold = |&(start, end): &(u64, u64)| events::Hold {
+            started_at: Time(start),
+            ended_at: Time(end),
+        };
         let transfer_to = match exit {
             Exit::Transfer(target) => Some(Transfer::from(target.clone()).into()),
             _ => None,
@@ -255,6 +285,7 @@ impl SavedTicket {
             wait_ms: self.wait_ms(now),
             talk_ms: self.talk_ms,
             hold_ms: self.hold_ms,
+            holds: self.holds.iter().map(describe_hold).collect(),
             offer_count: self.offer_count,
             offers: self.offers.iter().map(describe).collect(),
             recoveries: self.recoveries,

@@ -12,39 +12,31 @@ fn record(attributes: &str) -> Call {
     call
 }
 
-fn is_transcription(job: &Job) -> bool {
-    matches!(job, Job::TranscribeMessage(_))
+#[test]
+fn a_transcript_is_left_to_a_job_that_outlasts_the_call() {
+    let mut call = record("transcribeCallback='/t'");
+    call.speak(3000, 50);
+    call.send_input(Input::Ended);
+    let is_message =
+        |job: &Job| matches!(job, Job::TranscribeMessage(_, sound) if **sound == [3000; 8000]);
+    assert!(call.jobs().any(|(_, job)| is_message(job)) && call.program.is_finished());
+    assert_eq!(call.sent_params("/t", TRANSCRIPT), "failed  RE1");
+    let completed = crate::job::with_transcript(call.request("/t").unwrap().clone(), "call me");
+    let sent = Vec::from_iter(TRANSCRIPT.split(' ').map(|name| param(&completed, name)));
+    assert_eq!(sent, ["completed", "call me", "RE1"]);
 }
 
 #[test]
-fn a_transcript_reaches_the_app_after_the_caller_has_left() {
-    for (report, expected) in [
-        (Report::Transcript("call me".into()), "completed call me RE1"),
-        (Report::Failed(Reason::Speech.because("no engine")), "failed  RE1"),
-    ] {
-        let mut call = record("transcribeCallback='/t'");
-        call.speak(3000, 50);
-        call.send_input(Input::Ended);
-        assert!(call.jobs().any(|(_, job)| *job == Job::TranscribeMessage([3000; 8000].into())));
-        assert!(!call.program.is_finished());
-        call.report(is_transcription, report);
-        assert_eq!(call.sent_params("/t", TRANSCRIPT), expected);
-        assert!(call.program.is_finished());
-    }
-}
-
-#[test]
-fn a_transcript_of_silence_or_of_a_lost_node_is_reported_as_failed() {
+fn a_transcript_of_silence_fails_and_a_call_that_moves_does_not_repeat_one() {
     let mut call = record("transcribe='true' transcribeCallback='/t'");
     call.press("#");
+    assert!(!call.jobs().any(|(_, job)| matches!(job, Job::TranscribeMessage(..))));
     assert_eq!(call.sent_params("/t", TRANSCRIPT), "failed  RE1");
 
     let mut call = record("transcribeCallback='/t'");
     call.speak(3000, 50);
     call.press("#");
-    assert_eq!(call.moved().sent_params("/t", TRANSCRIPT), "failed  RE1");
-    call.report(is_transcription, Report::Transcript("call me".into()));
-    assert!(call.moved().request("/t").is_none(), "it is reported once");
+    assert!(call.request("/t").is_some() && call.moved().request("/t").is_none());
 }
 
 #[test]

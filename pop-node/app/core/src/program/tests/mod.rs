@@ -142,7 +142,10 @@ impl Call {
     /// Returns the latest request to this path.
     fn request(&self, path: &str) -> Option<&Request> {
         self.jobs().find_map(|(_, job)| match job {
-            Job::Fetch(request) | Job::Notify(request) | Job::Deliver(request, _)
+            Job::Fetch(request)
+            | Job::Notify(request)
+            | Job::Deliver(request, _)
+            | Job::TranscribeMessage(request, _)
                 if request.url.path() == path =>
             {
                 Some(request)

@@ -217,3 +217,19 @@ fn an_update_wins_over_a_late_reply_and_over_a_dial() {
     assert!(call.did(Effect::CancelDial { attempt: 1 }));
     assert_eq!(call.listen(1), [3000]);
 }
+
+#[test]
+fn a_gather_reports_the_keys_that_its_action_names_without_waiting_for_the_app() {
+    for (fragment, key, is_reported) in [
+        ("event=stop&amp;digits=9", "9", true),
+        ("event=stop&amp;digits=9", "1", false),
+        ("event=stop", "9", false),
+    ] {
+        let mut call = Call::with(&format!("<Gather numDigits='1' action='/a#{fragment}'/>"));
+        call.press(key);
+        let is_report =
+            |it: &Effect| matches!(it, Effect::ReportInput { name, .. } if name == "stop");
+        assert_eq!(call.effects.iter().any(is_report), is_reported, "{fragment} {key}");
+        assert_eq!(call.sent_params("/a", "Digits"), key);
+    }
+}

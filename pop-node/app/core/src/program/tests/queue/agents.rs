@@ -57,11 +57,11 @@ fn only_one_offer_rings_and_others_are_void() {
 #[test]
 fn of_a_withdrawal_and_an_answer_the_first_counts() {
     let mut call = Call::talking(PLAIN);
-    call.order(Order::Withdraw { offer: 1 });
+    call.order(Order::Withdraw { offer: 1, is_declined: false });
     assert!(call.ticket().state == active("anna") && !call.did(Effect::CancelDial { attempt: 1 }));
     let mut call = Call::enqueue(PLAIN);
     call.offer(1, "anna");
-    call.order(Order::Withdraw { offer: 1 });
+    call.order(Order::Withdraw { offer: 1, is_declined: false });
     call.reports_of(1, AgentCallStage::Answered);
     assert!(
         call.ticket().state == CallState::Waiting && call.did(Effect::CancelDial { attempt: 1 })
@@ -70,6 +70,34 @@ fn of_a_withdrawal_and_an_answer_the_first_counts() {
     call.reports_of(1, ended(0, false));
     assert_eq!(call.ticket().state, CallState::Offered { agent: "ben".into(), offer: 2 });
     assert!(!call.has_removed(&call.ticket()));
+}
+
+#[test]
+fn the_end_of_a_ticket_tells_a_declined_offer_from_a_withdrawn_one() {
+    let mut call = Call::enqueue(PLAIN);
+    for (offer, is_declined) in [(1, true), (2, false)] {
+        call.offer(offer, "anna");
+        call.order(Order::Withdraw { offer, is_declined });
+    }
+    call.send_input(Input::Ended);
+    let offers = &call.ended("offers")[0];
+    assert_eq!([&offers[0]["result"], &offers[1]["result"]], ["declined", "void"]);
+}
+
+#[test]
+fn the_end_of_a_ticket_lists_its_holds_also_after_a_move_and_if_the_caller_leaves_in_one() {
+    let mut call = Call::talking(PLAIN);
+    for on in [true, false, true] {
+        call.order(Order::Hold { on });
+        call.pass(2);
+    }
+    let mut call = call.moved();
+    call.send_input(Input::Ended);
+    let time = |second: u32| {
+        format!("1970-01-01T00:{}:{:02}.000Z", 16 + (40 + second) / 60, (40 + second) % 60)
+    };
+    let hold = |start, end| json!({ "started_at": time(start), "ended_at": time(end) });
+    assert_eq!(call.ended("hold_ms holds"), json!([4_000, [hold(14, 16), hold(18, 20)]]));
 }
 
 #[test]
@@ -235,7 +263,7 @@ fn a_transfer_to_an_agent_falls_back_to_the_queue() {
     missed.owner_reports(AgentCallStage::Failed(OfferFailure::Missed));
     let mut declined = transferred();
     declined.offer(2, "ben");
-    declined.order(Order::Withdraw { offer: 2 });
+    declined.order(Order::Withdraw { offer: 2, is_declined: true });
     for call in [busy, missed, declined] {
         let ticket = call.ticket().ticket;
         assert_eq!((ticket.agent, ticket.transferred_to.as_deref()), (None, Some("ben")));

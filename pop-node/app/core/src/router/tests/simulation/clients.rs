@@ -256,7 +256,7 @@ impl World {
                     self.count(if is_waiting { "busy phones" } else { "void offers" });
                 }
             }
-            Order::Withdraw { offer } if rings(&self.calls[index], offer) => {
+            Order::Withdraw { offer, .. } if rings(&self.calls[index], offer) => {
                 fail_offer(&mut self.calls[index].put, OfferFailure::Void);
             }
             Order::End => {
