@@ -91,6 +91,12 @@ CREATE INDEX call_continued ON call (continued_by) WHERE continued_by IS NOT NUL
 -- The first answer in such a new call.
 ALTER TABLE ticket ADD COLUMN is_reconnection BIGINT NOT NULL DEFAULT 0;
 
+-- The holds that the ticket's end has reported, as JSON. Null without any.
+ALTER TABLE ticket ADD COLUMN holds TEXT;
+
+-- The status with which the carrier has rejected an outbound call.
+ALTER TABLE call ADD COLUMN sip_status BIGINT;
+
 -- The files of a replicated desk. A file that was deleted may keep its row, without an upload.
 CREATE TABLE file (id TEXT PRIMARY KEY, upload TEXT, changed_at BIGINT NOT NULL);
 CREATE INDEX file_changed ON file (changed_at);

@@ -9,7 +9,7 @@ use desk_voice::callbacks::submission::Callbacks;
 use serde_json::{Value, json};
 
 use super::contacts::import;
-use super::site::{Client, OTHER_PHONE, PHONE, Site};
+use super::site::{Client, OTHER_PHONE, PHONE, Site, event};
 
 on_both!(
     a_refusal_for_one_number_holds_for_the_persons_others,
@@ -17,6 +17,7 @@ on_both!(
     a_number_that_0_4_0_has_listed_blocks_only_itself,
     an_opt_out_outlasts_a_write_of_0_4_0_and_a_restore,
     an_opt_out_by_key_covers_the_person_and_outlasts_an_erasure,
+    an_opt_out_by_key_counts_once_whether_its_event_or_its_request_comes_first,
     only_those_who_see_a_persons_numbers_learn_which_is_listed,
     a_check_says_when_it_cannot_decide,
     a_call_in_spite_of_a_refusal_is_audited,
@@ -158,6 +159,27 @@ async fn an_opt_out_by_key_covers_the_person_and_outlasts_an_erasure(site: Site)
     site.api.ask(&format!("POST /v1/contacts/{contact}/erasure")).await.ok();
     site.run_jobs(now()).await;
     assert_eq!(check(&site.api, OTHER_PHONE).await["reasons"][0]["cause"], "opt_out");
+}
+
+async fn an_opt_out_by_key_counts_once_whether_its_event_or_its_request_comes_first(site: Site) {
+    site.campaign("a", ALWAYS, &format!("{PHONE}\n{OTHER_PHONE}")).await;
+    let attempts = site.dial("a", now()).await.unwrap();
+    for (attempt, is_request_first) in attempts.iter().zip([false, true]) {
+        let to = attempt.callee.number.as_str();
+        let input = |name: &str| [event("program.input", name, json!({ "name": name, "to": to }))];
+        site.receive(&input("survey")).await;
+        assert_eq!(check(&site.api, to).await["lists"], json!([]));
+        let path = format!("/mesh/opt-out/{}", attempt.id);
+        let fields = [("Direction", "outbound-api"), ("To", to), ("Digits", "9")];
+        if is_request_first {
+            site.hook(&path, &fields).await;
+        }
+        site.receive(&input(&format!("opt-out.{}", attempt.id))).await;
+        assert_eq!(check(&site.api, to).await["lists"], json!(["requests"]));
+        assert!(site.hook(&path, &fields).await.text().contains("<Hangup/>"));
+    }
+    let audit = site.rows("audit").await;
+    assert_eq!(audit.iter().filter(|row| row["action"] == "do_not_call.add").count(), 2);
 }
 
 async fn only_those_who_see_a_persons_numbers_learn_which_is_listed(site: Site) {

@@ -69,10 +69,14 @@ async fn forged_old_and_foreign_events_store_nothing(site: Site) {
 async fn a_ticket_whose_end_is_late_is_lost_until_it_comes(site: Site) {
     let mut events = call(1, PHONE, MONDAY, &json!({}));
     let ended = events.remove(2);
+    let webhook = "url = 'http://127.0.0.1:9/'\nevents = ['ticket.ended']";
+    site.put("webhook/crm", webhook, Some(super::jobs::SECRET)).await.ok();
     site.receive(&events).await;
     for (minutes, result) in [(2, Value::Null), (4, json!("lost"))] {
         maintenance::run_once(&site.desk, MONDAY + minutes * MINUTE).await.unwrap();
         assert_eq!(site.rows("ticket").await[0]["result"], result);
+        let is_announced = json!(site.rows("job").await).to_string().contains("ticket.ended");
+        assert_eq!(is_announced, result == "lost");
     }
     site.receive(&[ended]).await;
     assert_eq!(site.rows("ticket").await[0]["result"], "answered");

@@ -20,7 +20,7 @@ on_both!(
     a_page_learns_the_kind_and_id_of_each_change,
 );
 
-const SECRET: &str = "whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=";
+pub(super) const SECRET: &str = "whsec_MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=";
 
 async fn add(site: &Site, lanes: impl Iterator<Item = usize>) -> Vec<String> {
     let mut db = site.desk.store.write().await.unwrap();

@@ -53,7 +53,8 @@ impl Call {
         );
         let site = site.sibling(&|text| text + &more).await;
         let began = now() - 5 * MINUTE;
-        site.receive(&call(1, PHONE, began, &json!({}))).await;
+        let answer = json!({ "answered_at": rfc3339(began + 12 * SECOND) });
+        site.receive(&call(1, PHONE, began, &answer)).await;
         Self { site, key, began }
     }
 

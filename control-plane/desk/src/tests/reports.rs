@@ -225,8 +225,9 @@ async fn every_result_has_a_figure_and_after_hours_callers_are_listed(site: Site
 
 async fn missed_and_declined_offers_count_for_their_agent(site: Site) {
     let offers = [
+        ("bert", "declined"),
         ("bert", "void"),
-        ("bert", "void"),
+        ("bert", "declined"),
         ("bert", "no_phone"),
         ("anna", "missed"),
         ("anna", "answered"),

@@ -8,9 +8,9 @@ use anyhow::Result;
 use chaos::endpoint::centre::Client;
 use chaos::endpoint::tones::TonePhone;
 use chaos::endpoint::{Agent, Config, Reply};
-use chaos::lab::Mesh;
 use chaos::lab::browsers::Tenant;
 use chaos::lab::desk::Desk;
+use chaos::lab::{Mesh, admin};
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use chaos::peers::sipp::{Scenario, Sipp};
 use chaos::rng::Rng;
@@ -19,7 +19,7 @@ use pop_media::codec::Codec;
 use serde_json::{Value, json};
 use tests::console::{go, shows};
 use tests::desk::outbound::{MACHINES, PEOPLE, count_machines, make_greeting};
-use tests::desk::{Api, HOTLINE, TIMEOUT, init, start_mesh, tool};
+use tests::desk::{Api, CUSTOMER, Callers, HOTLINE, TIMEOUT, init, start_mesh, tool};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -47,11 +47,15 @@ fn number(index: usize) -> String {
 
 impl Centre {
     async fn open(nodes: &[&str], wrap_s: u32) -> Result<Self> {
+        let wrap_s = format!("wrap_s = {wrap_s}");
+        let edit = |text: String| text.replace("wrap_s = 60", &wrap_s);
+        Self::open_with(nodes, |desk| desk.edit("centre.toml", edit)).await
+    }
+
+    async fn open_with(nodes: &[&str], edit: impl FnOnce(&Desk) -> Result<()>) -> Result<Self> {
         let mesh = start_mesh(nodes).await?.mesh;
         let mut desk = init(&mesh).await?;
-        desk.edit("centre.toml", |text| {
-            text.replace("wrap_s = 60", &format!("wrap_s = {wrap_s}"))
-        })?;
+        edit(&desk)?;
         desk.connect(&mesh, HOTLINE).await?;
         mesh.client().import("main", &[LOCAL.into()]).await?;
         mesh.meshctl_line(&format!("numbers allocate {LOCAL} --tenant acme --to app/acme-line"))
@@ -255,9 +259,21 @@ fn no_lead_is_lost_at_a_node_that_is_frozen() {
 }
 
 #[test]
-fn a_number_that_the_mesh_refuses_costs_its_lead_an_attempt() {
+fn a_refused_number_costs_its_lead_an_attempt_and_one_that_does_not_exist_is_not_retried() {
     run(async {
         let centre = Centre::open(&["fra1"], 0).await?;
+        let missing = [0, 100].map(|index| (number(index), Reply::Refuse(404)));
+        let _leads = centre.phones("iad1", Reply::Refuse(500), &missing)?;
+        let _phones = centre.phones("sin1", answer_after(0), &[])?;
+        let _agents = centre.staff(1, Duration::ZERO).await?;
+        for (mode, first) in [("agentless", 0), ("progressive", 100)] {
+            centre.start(mode, &format!("mode = '{mode}'"), (first..first + 2).map(number)).await?;
+            let is_over = |view: &Value| {
+                count_leads(view, "result", "failed") == 2
+                    && ["done", "later"].map(|state| count_leads(view, "state", state)) == [1, 1]
+            };
+            centre.api.wait_until(&format!("/v1/campaigns/{mode}"), is_over).await?;
+        }
         let not_granted = "+13125550100".to_owned();
         centre.start("notice", "mode = 'agentless'", [not_granted].into_iter()).await?;
         centre.await_lead("notice", "failed").await.map(drop)
@@ -311,6 +327,75 @@ fn an_abandoned_lead_hears_the_message_a_machine_does_not_and_a_stop_ends_the_ri
         })
         .await?;
         centre.await_lead("notice", "no_answer").await.map(drop)
+    });
+}
+
+/// Returns how many copies a node has in this state.
+async fn count_copies(mesh: &Mesh, node: &str, state: &str) -> Result<f64> {
+    let metrics = admin::get(mesh.app(node)?.admin, "/metrics").await?;
+    let prefix = format!("pop_app_copies{{state=\"{state}\"}} ");
+    Ok(metrics.lines().find_map(|line| line.strip_prefix(&prefix)?.parse().ok()).unwrap_or(0.0))
+}
+
+#[test]
+fn an_opt_out_and_a_voicemail_arrive_once_although_desk_is_stopped_and_their_node_is_lost() {
+    run(async {
+        const LOST: &str = "fra1--apps";
+        const STANDBY: &str = "iad1--apps";
+        let mut centre = Centre::open_with(&["fra1", "iad1"], |desk| {
+            let step =
+                format!("voicemail = '{}/mesh/voicemail?queue=support'\nseconds = 2", desk.url());
+            desk.edit("menu.toml", |_| format!("languages = ['en']\n[steps.start]\n{step}"))
+        })
+        .await?;
+        let leads = centre.phones("iad1", answer_after(0), &[])?;
+        centre.start("notice", "mode = 'agentless'", [number(0)].into_iter()).await?;
+        let hears = async || Ok(leads.live().into_iter().find(|call| call.received > 10));
+        let lead = eventually("the lead hears the message", TIMEOUT, hears).await?;
+
+        centre.desk.process = None;
+        let callers = Callers::start(&centre.mesh, "fra1")?;
+        callers.dial(CUSTOMER, HOTLINE);
+        let runs_both = async || {
+            let status = centre.mesh.app(LOST)?.status().await?;
+            Ok((status["programs"].as_array().map(Vec::len) == Some(2)).then_some(()))
+        };
+        eventually("one node runs both calls", TIMEOUT, runs_both).await?;
+        leads.press(lead.number, "9");
+        eventually("the calls are over, and all is copied", TIMEOUT, async || {
+            let is_idle = centre.mesh.app(LOST)?.status().await?["programs"] == json!([]);
+            sleep(Duration::from_millis(200)).await;
+            let copied = count_copies(&centre.mesh, LOST, "copied").await?;
+            let held = count_copies(&centre.mesh, STANDBY, "held").await?;
+            Ok((is_idle && copied > 0.0 && copied == held).then_some(()))
+        })
+        .await?;
+        // The node dies with its POP, and neither comes back.
+        centre.mesh.kill(&centre.mesh.app(LOST)?.host())?;
+
+        centre.desk.serve().await?;
+        let api = &centre.api;
+        eventually("the standby has delivered all", TIMEOUT, async || {
+            let has_taken_over = count_copies(&centre.mesh, STANDBY, "held").await? == 0.0;
+            sleep(Duration::from_millis(200)).await;
+            let is_done = count_copies(&centre.mesh, STANDBY, "uncopied").await? == 0.0;
+            Ok((has_taken_over && is_done).then_some(()))
+        })
+        .await?;
+        let token = centre.desk.run("token phone --scopes phone").await?.trim().to_owned();
+        let phone = Api { address: api.address, token };
+        let check =
+            phone.send("POST /v1/do-not-call-checks", &json!({ "number": number(0) })).await?;
+        assert_eq!(check["lists"], json!(["requests"]));
+        let audit = api.get("/v1/audit").await?.to_string();
+        assert_eq!(audit.matches("\"do_not_call.add\"").count(), 1, "{audit}");
+        let inbox = api.get("/v1/conversations").await?;
+        assert_eq!(inbox["items"].as_array().map(Vec::len), Some(1), "{inbox}");
+        let id = inbox["items"][0]["id"].as_str().unwrap_or_default();
+        let conversation = api.get(&format!("/v1/conversations/{id}")).await?.to_string();
+        assert_eq!(conversation.matches("voicemail.wav").count(), 1, "{conversation}");
+        assert!(conversation.contains("\"duration_s\":2"), "{conversation}");
+        Ok(())
     });
 }
 

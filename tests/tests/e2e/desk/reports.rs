@@ -378,7 +378,7 @@ async fn decline_an_offer(page: &Page, mesh: &Mesh, phones: &Agent, api: &Api) -
     let now = std::time::UNIX_EPOCH.elapsed()?.as_millis();
     let report = format!("/v1/report?from={}&to={now}", now - 3_600_000);
     api.wait_until(&report, |it| it["total"]["abandoned"] == 6).await?;
-    let by_agent = r"Declined or withdrawn.*you\s+0\s+0\s+0\s+1\s";
+    let by_agent = r"Declined offers.*you\s+0\s+0\s+0\s+1\s";
     visit(page, "desk-reports-agents", "/reports?by=agent", by_agent).await
 }
 

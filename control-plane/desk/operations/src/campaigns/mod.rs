@@ -36,7 +36,7 @@ use desk_platform::maintenance::BackupRestored;
 use desk_platform::packs::MARKET;
 use desk_platform::store::{Db, Lifetime, Restore, Treatment, args};
 use desk_platform::{App, Desk};
-use desk_records::calls::events::TicketWrapped;
+use desk_records::calls::events::{CallRejected, InputReported, TicketEnded, TicketWrapped};
 use desk_records::contacts::events::{ContactOptedOut, PhoneReplaced};
 use desk_records::personal_data;
 
@@ -61,6 +61,9 @@ pub fn register(app: &mut App) {
     app.on::<DocumentStored>(apply_change);
     app.on::<DocumentDeleted>(delete);
     app.on::<TicketWrapped>(outcomes::dispose);
+    app.on::<CallRejected>(outcomes::handle_rejection);
+    app.on::<TicketEnded>(outcomes::handle_ticket_end);
+    app.on::<InputReported>(opt_out::handle_input);
     app.on::<ContactOptedOut>(do_not_call::add_person);
     app.on::<PhoneReplaced>(do_not_call::follow_new_number);
     app.on::<BackupRestored>(stop_all);

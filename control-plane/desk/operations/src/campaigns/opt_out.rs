@@ -1,19 +1,24 @@
 //! What a lead hears without an agent, and the key by which the lead refuses further calls.
+//!
+//! The key arrives twice: in the request that fetches the confirmation, and as an event, which outlasts an outage.
 
 use anyhow::Result;
 use axum::extract::Request;
 use axum::response::Response;
 use desk_platform::language::{Text, read_tag};
-use desk_platform::mesh::hooks::{customer, escape, read_form, say, signed_text, twiml};
+use desk_platform::mesh::hooks::{customer, escape, read_form, say, twiml};
 use desk_platform::mesh::replay;
 use desk_platform::settings::DO_NOT_CALL;
-use desk_platform::store::args;
+use desk_platform::store::{Db, args};
 use desk_platform::{Desk, audit};
+use desk_records::calls::events::InputReported;
 
 use super::spec::{Campaign, KEY_PLACEHOLDER, Mode};
 use super::{do_not_call, outcomes};
 
 const KEY_TIMEOUT_S: u32 = 3;
+/// The name of the event is this and the attempt.
+const EVENT_PREFIX: &str = "opt-out.";
 
 pub(super) struct Message<'a> {
     pub(super) desk: &'a Desk,
@@ -39,8 +44,11 @@ impl Message<'_> {
         if !offers_opt_out {
             return message + &redirect;
         }
-        let action =
-            format!("{}/mesh/opt-out/{attempt}?language={language}", desk.config.hook_url());
+        let action = format!(
+            "{}/mesh/opt-out/{attempt}?language={language}#event={EVENT_PREFIX}{attempt}&digits={}",
+            desk.config.hook_url(),
+            campaign.opt_out_key
+        );
         format!(
             "<Gather numDigits=\"1\" timeout=\"{KEY_TIMEOUT_S}\" action=\"{}\">{message}{}</Gather>{redirect}",
             escape(&action),
@@ -71,12 +79,25 @@ pub(super) async fn receive(desk: &Desk, request: Request) -> Result<Response> {
     if form.get("Digits") != Some(&campaign.opt_out_key.to_string()) {
         return Ok(twiml(&message.write(true)));
     }
-    if replay::is_new(desk, &mut db, &signed_text(uri.path(), &form)).await? {
-        // The attempt has no number after an erasure.
-        do_not_call::add_opt_out(desk, &mut db, customer(&form)).await?;
-        outcomes::set_disposition(desk, &mut db, attempt, DO_NOT_CALL).await?;
-        audit::add(&mut db, "lead", "do_not_call.add", attempt).await?;
-        db.commit().await?;
-    }
+    store(desk, &mut db, attempt, customer(&form)).await?;
+    db.commit().await?;
     Ok(twiml(&(message.say_with_key(&campaign.opt_out_confirmation) + "<Hangup/>")))
+}
+
+pub(super) async fn handle_input(desk: &Desk, db: &mut Db, input: &InputReported) -> Result<()> {
+    let Some(attempt) = input.name.strip_prefix(EVENT_PREFIX) else { return Ok(()) };
+    store(desk, db, attempt, &input.to).await
+}
+
+/// Takes the number from the mesh, because the attempt has none after an erasure.
+async fn store(desk: &Desk, db: &mut Db, attempt: &str, number: &str) -> Result<()> {
+    if !replay::is_new(desk, db, &(EVENT_PREFIX, attempt)).await? {
+        return Ok(());
+    }
+    // The mesh overwrites an erased number.
+    if number.starts_with('+') {
+        do_not_call::add_opt_out(desk, db, number).await?;
+    }
+    outcomes::set_disposition(desk, db, attempt, DO_NOT_CALL).await?;
+    audit::add(db, "lead", "do_not_call.add", attempt).await
 }

@@ -8,7 +8,7 @@ use desk_platform::events::publish;
 use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Db, args, label};
 use desk_platform::{DAY, Desk, MINUTE, SECOND, Timestamp, millis, now, telemetry};
-use desk_records::calls::events::TicketWrapped;
+use desk_records::calls::events::{CallRejected, TicketEnded, TicketWrapped};
 use desk_records::calls::wrap_up::call_in_ticket;
 use desk_records::ids::{CallId, ContactId};
 use schemars::JsonSchema;
@@ -205,6 +205,33 @@ pub async fn finish(desk: &Desk, db: &mut Db, id: &str, outcome: Outcome) -> Res
     plan_next(desk, db, row).await
 }
 
+/// Calls a lead no more whose carrier has answered Not Found, Gone, Address Incomplete or Does Not Exist Anywhere.
+///
+/// The attempt's result, its call's end and its ticket's end arrive in any order, so each leads here.
+async fn cancel_futile_retry(db: &mut Db, attempt: &str) -> Result<()> {
+    let sql = "UPDATE lead SET ready_at = NULL, due_at = NULL WHERE attempt_id = $1 AND result = 'failed' \
+        AND id = (SELECT lead_id FROM attempt AS a LEFT JOIN ticket AS t ON t.id = a.ticket_id \
+          JOIN call ON call.id = COALESCE(a.call_id, t.call_id) WHERE a.id = $1 AND sip_status IN (404, 410, 484, 604))";
+    db.run(sql, args![attempt]).await.map(drop)
+}
+
+pub(super) async fn handle_rejection(_: &Desk, db: &mut Db, call: &CallRejected) -> Result<()> {
+    let sql = "SELECT id FROM attempt WHERE ticket_id = $2 UNION SELECT id FROM ticket WHERE call_id = $1";
+    let CallRejected { call_id } = call;
+    for attempt in db.all::<String>(sql, args![call_id, format!("CA{call_id}-1")]).await? {
+        cancel_futile_retry(db, &attempt).await?;
+    }
+    Ok(())
+}
+
+/// The ticket of a call that the centre dials has the attempt's id.
+pub(super) async fn handle_ticket_end(_: &Desk, db: &mut Db, ended: &TicketEnded) -> Result<()> {
+    match ended.result.as_deref() {
+        Some("failed") => cancel_futile_retry(db, &ended.ticket).await,
+        _ => Ok(()),
+    }
+}
+
 /// Takes an agent's outcome. That of a transferred call counts too.
 pub(super) async fn dispose(desk: &Desk, db: &mut Db, wrapped: &TicketWrapped) -> Result<()> {
     let TicketWrapped { ticket, disposition: Some(code), .. } = wrapped else { return Ok(()) };
@@ -272,6 +299,9 @@ async fn plan_next(desk: &Desk, db: &mut Db, row: Row) -> Result<()> {
     );
     db.run(&sql, args![&row.lead_id, &row.id, label(&outcome), at, i64::from(campaign.attempts)])
         .await?;
+    if outcome == Outcome::Failed {
+        cancel_futile_retry(db, &row.id).await?;
+    }
     let Row { id, campaign, contact_id, call_id, disposition, .. } = row;
     publish(
         desk,

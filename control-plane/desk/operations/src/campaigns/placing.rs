@@ -65,7 +65,7 @@ impl Attempt {
         }))
     }
 
-    /// Only an opt-out needs desk, so a call goes on without it.
+    /// Only the confirmation of an opt-out needs desk, so a call goes on without it.
     fn write_document(&self, campaign: &Campaign, desk: &Desk, language: &str) -> String {
         let desk_url = desk.config.hook_url();
         let mut verbs = String::new();

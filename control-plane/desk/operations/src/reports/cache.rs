@@ -10,7 +10,7 @@ use desk_platform::maintenance::Tick;
 use desk_platform::store::{Cell, Db, args, placeholders};
 use desk_platform::{App, Desk, Timestamp, millis, now};
 use desk_records::calls::events::{
-    CallCreated, CallOutcomeStored, SurveyAnswered, TicketEnded, TicketLost, TicketWrapped,
+    CallCreated, CallOutcomeStored, SurveyAnswered, TicketEnded, TicketWrapped,
 };
 use desk_records::contacts::Person;
 use desk_records::contacts::events::{ContactMerged, ContactUnmerged};
@@ -39,7 +39,6 @@ pub(super) const IS_OUTBOUND: &str = "COALESCE(t.cached_is_outbound, (SELECT is_
 pub(super) fn register(app: &mut App) {
     app.on::<Tick>(fill);
     app.on::<TicketEnded>(clear_ended);
-    app.on::<TicketLost>(clear_lost);
     app.on::<SurveyAnswered>(clear_surveyed);
     app.on::<TicketWrapped>(clear_wrapped);
     app.on::<CallCreated>(clear_created);
@@ -127,10 +126,6 @@ async fn clear_ended(_: &Desk, db: &mut Db, ended: &TicketEnded) -> Result<()> {
         }
         None => clear_ticket(db, &ended.ticket).await,
     }
-}
-
-async fn clear_lost(_: &Desk, db: &mut Db, lost: &TicketLost) -> Result<()> {
-    clear_call(db, &lost.call_id).await
 }
 
 async fn clear_surveyed(_: &Desk, db: &mut Db, survey: &SurveyAnswered) -> Result<()> {

@@ -198,7 +198,6 @@ pub(super) struct Counts {
     outbound_unanswered: i64,
     /// Offers that rang out.
     missed_offers: i64,
-    /// For calls, it includes the offers that the router has withdrawn.
     declined_offers: i64,
     /// Answered calls, or resolved conversations with a reply, of customers who had no answered call and began no
     /// conversation in the seven days before.

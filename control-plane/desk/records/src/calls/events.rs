@@ -2,7 +2,7 @@
 
 use desk_platform::Timestamp;
 use proto::centre::events::Ticket;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::ids::{CallId, ContactId};
 
@@ -21,7 +21,20 @@ pub struct CallOutcomeStored {
     pub call_id: CallId,
 }
 
-#[derive(Serialize)]
+/// The carrier's `sip_status` of an outbound call is stored. It may be repeated.
+pub struct CallRejected {
+    pub call_id: CallId,
+}
+
+/// The customer has keyed what a `Gather` has named in its `#event`. It may be repeated.
+#[derive(Deserialize)]
+pub struct InputReported {
+    pub name: String,
+    pub to: String,
+}
+
+/// If the mesh has not reported the end in time, the result is `lost`, and a late report comes as well.
+#[derive(Serialize, Deserialize)]
 pub struct TicketEnded {
     pub ticket: String,
     pub call_id: Option<CallId>,
@@ -37,11 +50,6 @@ pub struct CallDropped {
     /// The subject of the token of the agent who had answered.
     pub agent: Option<String>,
     pub at: Timestamp,
-}
-
-/// Its call has ended, and its own end was not reported.
-pub struct TicketLost {
-    pub call_id: CallId,
 }
 
 #[derive(Serialize)]

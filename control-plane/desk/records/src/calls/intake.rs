@@ -19,10 +19,10 @@ use proto::centre::events::{
 use proto::centre::{MaybeKnown, MonitorMode};
 use serde::de::Error as _;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::events::{CallDropped, CallTicketReported, RecordingStored, TicketEnded};
+use super::events::{CallDropped, CallTicketReported, InputReported, RecordingStored, TicketEnded};
 use super::{CallReport, Source, bound_ms, reporters, store_call, test_calls, wrap_up};
 use crate::ids::{CallId, ContactId};
 use crate::recordings;
@@ -119,6 +119,10 @@ async fn store(desk: &Desk, event: &Event, pop: Option<&str>) -> Result<bool> {
     if test_calls::recognize(&mut db, data).await? {
         return db.commit().await.map(|()| false);
     }
+    if kind == "program.input" {
+        publish(desk, &mut db, InputReported::deserialize(data)?).await?;
+        return db.confirm_earlier().await.map(|()| true);
+    }
     let transcribes = desk.config.engines.transcription.is_some();
     let source = match kind.as_str() {
         "call.ended" => Some(Source::Cdr),
@@ -153,11 +157,7 @@ async fn store(desk: &Desk, event: &Event, pop: Option<&str>) -> Result<bool> {
         }
         _ => {}
     }
-    let is_of_ticket = match source {
-        Some(Source::Ticket) => true,
-        Some(Source::ProgramStart) => Dialling::deserialize(data)?.ticket.is_some(),
-        _ => false,
-    };
+    let is_of_ticket = is_of_ticket(source, data)?;
     if let Some(call_id) = call_id.filter(|_| is_of_ticket && contact.is_some()) {
         let is_start = kind != TICKET_ENDED;
         publish(desk, &mut db, CallTicketReported { call_id: call_id.into(), is_start }).await?;
@@ -165,6 +165,14 @@ async fn store(desk: &Desk, event: &Event, pop: Option<&str>) -> Result<bool> {
     call_id.into_iter().for_each(|call| db.mark_changed(&CallId::from(call)));
     contact.iter().for_each(|contact| db.mark_changed(contact));
     db.confirm_earlier().await.map(|()| true)
+}
+
+fn is_of_ticket(source: Option<Source>, data: &Value) -> Result<bool> {
+    Ok(match source {
+        Some(Source::Ticket) => true,
+        Some(Source::ProgramStart) => Dialling::deserialize(data)?.ticket.is_some(),
+        _ => false,
+    })
 }
 
 async fn store_report(
@@ -196,10 +204,10 @@ async fn store_ticket(
     let call_id = ticket.call.call_id.as_deref().map(CallId::from);
     let TicketEnd { result, ended_by, agent, .. } = end;
     let agent = agent.map(|subject| user_of(&subject).to_owned());
-    let sql = "INSERT INTO ticket (id, call_id, queue, language, target_s, entered_at, result, ended_by, agent, wait_ms, talk_ms, hold_ms, kind, channel, queued_at, wait_ended_at) \
-               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16) ON CONFLICT (id) DO UPDATE SET target_s = $5, \
+    let sql = "INSERT INTO ticket (id, call_id, queue, language, target_s, entered_at, result, ended_by, agent, wait_ms, talk_ms, hold_ms, kind, channel, queued_at, wait_ended_at, holds) \
+               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17) ON CONFLICT (id) DO UPDATE SET target_s = $5, \
                call_id = COALESCE(ticket.call_id, $2), \
-               entered_at = $6, result = $7, ended_by = $8, agent = $9, wait_ms = $10, talk_ms = $11, hold_ms = $12, kind = $13, wait_ended_at = $16 \
+               entered_at = $6, result = $7, ended_by = $8, agent = $9, wait_ms = $10, talk_ms = $11, hold_ms = $12, kind = $13, wait_ended_at = $16, holds = $17 \
                WHERE excluded.result IS NOT NULL AND (ticket.result IS NULL OR ticket.result = 'lost')";
     let mut values = args![
         &id,
@@ -216,8 +224,9 @@ async fn store_ticket(
     values.extend([name_of(&ticket.kind).into(), ticket.channel.into()]);
     values.push(timestamp(ticket.queued_at.unwrap_or(ticket.entered_at).0).into());
     values.push(end.answered_at.or(end.ended_at).map(|time| timestamp(time.0)).into());
+    values.push((&(!end.holds.is_empty()).then(|| json!(end.holds).to_string())).into());
     if db.run(sql, values).await? > 0 && result.is_some() {
-        store_failed_offers(db, &id, call_id.is_some(), &end.offers).await?;
+        store_failed_offers(db, &id, &end.offers).await?;
         publish(desk, db, TicketEnded { ticket: id, call_id, queue, result, agent }).await?;
         if let Some(dropped) = dropped {
             let sql = "UPDATE call SET lost_by = $2 WHERE id = $1";
@@ -245,17 +254,11 @@ fn own_wait_ms(ticket: &events::Ticket, end: &TicketEnd) -> u64 {
     times.map_or(end.wait_ms, |(from, to)| to.0.saturating_sub(from.0).min(end.wait_ms))
 }
 
-async fn store_failed_offers(
-    db: &mut Db,
-    ticket: &str,
-    is_call: bool,
-    offers: &[events::Offer],
-) -> Result<()> {
+async fn store_failed_offers(db: &mut Db, ticket: &str, offers: &[events::Offer]) -> Result<()> {
     let sql = "INSERT INTO failed_offer (id, ticket_id, entered_at, agent, result) \
                SELECT $1, id, entered_at, $3, $4 FROM ticket WHERE id = $2 ON CONFLICT DO NOTHING";
     for (index, events::Offer { agent, result, .. }) in offers.iter().enumerate() {
-        // A call's ticket reports a decline as a withdrawal.
-        if matches!(result.as_str(), "missed" | "declined") || (is_call && result == "void") {
+        if matches!(result.as_str(), "missed" | "declined") {
             db.run(sql, args![format!("{ticket} {index}"), ticket, agent, result]).await?;
         }
     }

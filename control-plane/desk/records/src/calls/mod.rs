@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use self::events::{
-    CallCreated, CallEnded, CallOutcomeStored, TicketEnded, TicketLost, TicketWrapped,
+    CallCreated, CallEnded, CallOutcomeStored, CallRejected, TicketEnded, TicketWrapped,
 };
 use crate::contacts::{Contact, Person, Profile, find_by_phone, phone_hash};
 use crate::ids::{CallId, ContactId};
@@ -64,9 +64,10 @@ fn bound_ms(duration_ms: u64) -> i64 {
 
 async fn mark_lost_tickets(desk: &Desk, db: &mut Db, tick: &Tick) -> Result<()> {
     let sql = "UPDATE ticket SET result = 'lost' WHERE result IS NULL \
-               AND (SELECT ended_at FROM call WHERE call.id = ticket.call_id) < $1 RETURNING call_id";
-    for call_id in db.all::<CallId>(sql, args![tick.now - TICKET_DELAY]).await? {
-        publish(desk, db, TicketLost { call_id }).await?;
+               AND (SELECT ended_at FROM call WHERE call.id = ticket.call_id) < $1 \
+               RETURNING id AS ticket, call_id, queue, result, agent";
+    for ended in db.all::<TicketEnded>(sql, args![tick.now - TICKET_DELAY]).await? {
+        publish(desk, db, ended).await?;
     }
     Ok(())
 }
@@ -109,6 +110,7 @@ pub struct CallReport {
     #[serde(default)]
     status: Value,
     congestion: Option<String>,
+    sip_status: Option<u16>,
     outcome: Option<String>,
     stir: Option<Stir>,
     screening: Option<Screening>,
@@ -178,8 +180,12 @@ pub async fn store_call(
     db.run(sql, values).await?;
     store_check(db, report).await?;
     if let Some(status) = report.status.as_str().filter(|_| matches!(source, Source::ProgramEnd)) {
-        let sql = "UPDATE call SET status = $2, congestion = $3 WHERE id = $1";
-        db.run(sql, args![call_id, status, &report.congestion]).await?;
+        let sql = "UPDATE call SET status = $2, congestion = $3, sip_status = $4 WHERE id = $1";
+        db.run(sql, args![call_id, status, &report.congestion, report.sip_status.map(i64::from)])
+            .await?;
+    }
+    if report.sip_status.is_some() {
+        publish(desk, db, CallRejected { call_id: call_id.clone() }).await?;
     }
     let sql = "UPDATE call SET outcome = $2 WHERE id = $1 AND outcome IS NULL";
     if report.outcome.is_some() && db.run(sql, args![call_id, &report.outcome]).await? > 0 {

@@ -21,6 +21,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::utterance::{self, Speaker, Status, Utterance};
+use super::waits::{Ticket, list_holds};
 use super::{Transcript, TranslationMode, WHOLE_CALL};
 
 pub(crate) fn routes(api: &mut Api) {
@@ -122,10 +123,18 @@ pub(crate) async fn view(cx: &Context, call: &CallId) -> Result<CallTranscript> 
     let key = check_readable(cx, &mut db, call).await?.key(&cx.keys)?;
     let transcript = Transcript::find(&mut db, call).await?.unwrap_or_default();
     let languages = transcript.languages(cx, &mut db, call).await?;
-    let is_shown = |it: &Utterance| {
-        !it.content.text.is_empty() || it.status != Status::Final || it.speaker == Speaker::Hold
+    let mut utterances = utterance::load(&mut db, call, &key, WHOLE_CALL).await?;
+    let holds = match transcript.state.as_str() {
+        "" => Vec::new(),
+        _ => list_holds(&Ticket::list(&mut db, call).await?, &utterances),
     };
-    let utterances = utterance::load(&mut db, call, &key, WHOLE_CALL).await?;
+    utterances.retain(|it| !it.content.text.is_empty() || it.status != Status::Final);
+    for (index, time) in holds.into_iter().enumerate() {
+        let mut hold = Utterance::new(Speaker::Hold, time);
+        hold.id = format!("hold-{index}");
+        let position = utterances.partition_point(|it| it.started_at <= hold.started_at);
+        utterances.insert(position, hold);
+    }
     Ok(CallTranscript {
         state: match transcript.state.as_str() {
             "" => TranscriptState::None,
@@ -136,7 +145,7 @@ pub(crate) async fn view(cx: &Context, call: &CallId) -> Result<CallTranscript> 
         language: languages.customer,
         agent_language: languages.agent,
         translation: transcript.translation,
-        utterances: utterances.into_iter().filter(is_shown).map(Into::into).collect(),
+        utterances: utterances.into_iter().map(Into::into).collect(),
     })
 }
 

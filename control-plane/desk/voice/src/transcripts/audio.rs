@@ -12,7 +12,7 @@ use super::segmenter::{FRAME_LENGTH, LEAD_IN_FRAMES, find_speech};
 use super::utterance::{Speaker, Status, Utterance};
 
 /// A stream and a recording differ by up to a round trip between the POP and the node.
-const TOLERANCE: Duration = Duration::from_millis(400);
+pub(super) const TOLERANCE: Duration = Duration::from_millis(400);
 const SILENCE_MARGIN: Duration = Duration::from_millis(600);
 /// The time between two secrets that are this near is silenced too, in case a quiet digit was not detected.
 const SILENCE_BRIDGE: Duration = Duration::from_secs(3);

@@ -79,9 +79,7 @@ async fn complete(desk: &Desk, call: &CallId) -> Result<()> {
     let Some(transcript) = Transcript::find(&mut db, call).await? else { return Ok(()) };
     let contact = Contact::of_row(&mut db, "call", call, "").await?;
     let languages = transcript.languages(desk, &mut db, call).await?;
-    let sql = "SELECT agent, queued_at, wait_ended_at, talk_ms + hold_ms AS served_ms FROM ticket \
-        WHERE call_id = $1 AND kind <> 'consultation' AND queued_at IS NOT NULL ORDER BY queued_at";
-    let tickets = db.all(sql, args![call]).await?;
+    let tickets = Ticket::list(&mut db, call).await?;
     let sql = "SELECT * FROM recording WHERE call_id = $1 AND place IN ('mesh', 'file') AND started_at IS NOT NULL \
                ORDER BY id";
     let rows: Vec<RecordingRow> = db.all(sql, args![call]).await?;
@@ -183,7 +181,10 @@ impl Completion<'_> {
     async fn redact(&self, row: &RecordingRow, mut recording: Recording) -> Result<()> {
         let all = self.load().await?;
         let may_wait = row.age() < UPLOAD_TIMEOUT && !self.contact.is_minor;
-        let redact = move || match (recording.silence(&all), recording.may_grow()) {
+        // A ticket's late end may show that less is private.
+        let lacks_end = self.tickets.iter().any(|ticket| ticket.wait().is_none());
+        let may_change = recording.may_grow() || lacks_end && recording.has_silenced_wait;
+        let redact = move || match (recording.silence(&all), may_change) {
             (false, false) if !recording.has_silenced_wait => Release::Original,
             // A late part would bring audio that nobody has checked, so desk plays what it has seen.
             (false, true) if may_wait => Release::Copy(recording.merged.to_wav()),

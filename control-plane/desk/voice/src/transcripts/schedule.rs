@@ -19,6 +19,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// A stream that has not connected by then is requested again.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A node retries its events at least every 30 s.
+const EVENT_DELAY: Duration = Duration::from_mins(2);
 const BATCH: usize = 100;
 
 #[derive(Default)]
@@ -97,21 +99,24 @@ async fn request_stream(
     call_any_node(desk, &path, Some(form), REQUEST_TIMEOUT).await.map(drop)
 }
 
-/// The tickets' ends say when the customer heard music, so a completion waits for them too.
+/// The tickets' ends say when the customer heard music, so a completion waits for them too. After an outage
+/// the CDR and the recording may precede all events of the call's own node.
 pub async fn queue_completions(desk: &Desk, now: Timestamp) -> Result<()> {
     let due = format!(
         "SELECT t.id FROM transcript AS t LEFT JOIN call ON call.id = t.id WHERE state = 'open' \
          AND (stream IS NULL OR stream_at < $1) AND (created_at < $2 OR (ended_at IS NOT NULL \
-         AND NOT EXISTS (SELECT 1 FROM ticket WHERE call_id = t.id AND result IS NULL))) LIMIT {BATCH}"
+         AND NOT EXISTS (SELECT 1 FROM ticket WHERE call_id = t.id AND result IS NULL) \
+         AND (call.status IS NOT NULL OR created_at < $3 OR EXISTS (SELECT 1 FROM ticket WHERE call_id = t.id)))) LIMIT {BATCH}"
     );
-    if !desk.store.exists(&due, args![now, now - DAY]).await? {
+    let times = || args![now, now - DAY, now - EVENT_DELAY];
+    if !desk.store.exists(&due, times()).await? {
         return Ok(());
     }
     let sql = format!(
         "UPDATE transcript SET state = 'queued', stream = NULL WHERE id IN ({due}) AND state = 'open' RETURNING id"
     );
     let mut db = desk.store.write().await?;
-    for call in db.all::<CallId>(&sql, args![now, now - DAY]).await? {
+    for call in db.all::<CallId>(&sql, times()).await? {
         db.mark_part_changed(super::PART, &call);
         jobs::add(desk, &mut db, &Transcribe { call: call.clone() }, Some(&call)).await?;
     }

@@ -29,6 +29,7 @@ pub enum Speaker {
     /// A prompt in a recording.
     Announcement,
     /// The time for which the customer was on hold. It has no text.
+    // As it is stored, it is all time between two agents.
     Hold,
     /// The time for which the interpreter spoke. It has no text.
     Interpreter,

@@ -16,7 +16,7 @@ type Link = (row: Row, count: number, list?: Partial<Selection>) => preact.Compo
 
 const offerColumns: Columns<Row> = {
   [`#${t("Missed offers")}`]: ({ figures }) => figures.missed_offers,
-  [`#${t("Declined or withdrawn")}`]: ({ figures }) => figures.declined_offers,
+  [`#${t("Declined offers")}`]: ({ figures }) => figures.declined_offers,
 };
 
 const callsWith = (link: Link, result: keyof Schemas["CallCounts"]) => (row: Row) =>

@@ -278,7 +278,7 @@ export const catalogue: typeof es = {
   Date: "التاريخ",
   Days: "الأيام",
   Declined: "مرفوض",
-  "Declined or withdrawn": "مرفوضة أو مسحوبة",
+  "Declined offers": "العروض المرفوضة",
   Default: "افتراضي",
   "Delete after (days)": "الحذف بعد (بالأيام)",
   "Delete history": "حذف السجل",

@@ -287,7 +287,7 @@ export const catalogue: typeof es = {
   Date: "Datum",
   Days: "Tage",
   Declined: "Abgelehnt",
-  "Declined or withdrawn": "Verweigert oder widerrufen",
+  "Declined offers": "Abgelehnte Angebote",
   Default: "Standard",
   "Delete after (days)": "Löschen nach (Tage)",
   "Delete history": "Verlauf löschen",

@@ -284,7 +284,7 @@ export const catalogue = {
   Date: "Fecha",
   Days: "Días",
   Declined: "Rechazado",
-  "Declined or withdrawn": "Rechazadas o retiradas",
+  "Declined offers": "Ofertas rechazadas",
   Default: "Predeterminado",
   "Delete after (days)": "Eliminar tras (días)",
   "Delete history": "Eliminar historial",

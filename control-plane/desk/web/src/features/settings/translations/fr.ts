@@ -287,7 +287,7 @@ export const catalogue: typeof es = {
   Date: "Date",
   Days: "Jours",
   Declined: "Refusé",
-  "Declined or withdrawn": "Refusé ou retiré",
+  "Declined offers": "Propositions refusées",
   Default: "Par défaut",
   "Delete after (days)": "Supprimer après (jours)",
   "Delete history": "Supprimer l’historique",

@@ -282,7 +282,7 @@ export const catalogue: typeof es = {
   Date: "Tanggal",
   Days: "Hari",
   Declined: "Ditolak",
-  "Declined or withdrawn": "Ditolak atau ditarik",
+  "Declined offers": "Tawaran ditolak",
   Default: "Bawaan",
   "Delete after (days)": "Hapus setelah (hari)",
   "Delete history": "Hapus riwayat",

@@ -278,7 +278,7 @@ export const catalogue: typeof es = {
   Date: "日付",
   Days: "対象日",
   Declined: "提供しない",
-  "Declined or withdrawn": "辞退または取り下げ",
+  "Declined offers": "辞退したオファー",
   Default: "既定",
   "Delete after (days)": "削除までの日数",
   "Delete history": "履歴を削除",

@@ -287,7 +287,7 @@ export const catalogue: typeof es = {
   Date: "Data",
   Days: "Dias",
   Declined: "Recusado",
-  "Declined or withdrawn": "Recusado ou revogado",
+  "Declined offers": "Ofertas recusadas",
   Default: "Padrão",
   "Delete after (days)": "Excluir após (dias)",
   "Delete history": "Excluir histórico",

@@ -273,7 +273,7 @@ export const catalogue: typeof es = {
   Date: "日期",
   Days: "日期",
   Declined: "已拒绝",
-  "Declined or withdrawn": "拒接或撤回",
+  "Declined offers": "拒接",
   Default: "默认",
   "Delete after (days)": "删除期限（天）",
   "Delete history": "删除历史数据",
