@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn a_measured_end_beats_the_longest_estimate() {
-        let mut heard_late = record("local", "caller_hung_up", Some(70.0));
+        let mut heard_late = record("local", "caller_hung_up", Some(40.0));
         heard_late["end_estimated"] = true.into();
         let worst_first = [
             record("egress", "link_lost", Some(99.0)),

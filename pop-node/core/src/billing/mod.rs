@@ -24,6 +24,7 @@ const ESTIMATED_CAUSES: [&str; 10] = [
     "session_expired",
     "takeover_aborted",
 ];
+const HANG_UP_CAUSES: [&str; 3] = ["callee_hung_up", "caller_hung_up", "transferred"];
 const INTERIM_CAUSE: &str = "pop_lost";
 
 /// A POP's answer to a `CdrsQuestion`.
@@ -41,8 +42,8 @@ pub struct Page {
 
 /// Orders the records of one call, the best last. POPs of all versions must agree on it.
 ///
-/// A measured end beats an estimate. Of two measured ends the earlier wins, because a call is over when the first
-/// party leaves. Of two estimates the later wins, because the call was still seen then.
+/// A measured end beats a hang-up that may have been noticed late. Of two such ends the earlier wins, because a call
+/// is over when the first party leaves. Of the other estimates the later wins, because the call was still seen then.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rank(pub u64);
 
@@ -66,6 +67,9 @@ impl Rank {
                 && (facts.is_end_estimated || ESTIMATED_CAUSES.contains(&facts.cause));
         if !is_estimated {
             return Self(u64::MAX - talk_ms);
+        }
+        if !facts.is_egress && HANG_UP_CAUSES.contains(&facts.cause) {
+            return Self(Self::MEASURED - 1 - talk_ms);
         }
         let billable = if facts.is_egress { 0 } else { Self::BILLABLE };
         let answered = if facts.talk.is_some() { Self::ANSWERED } else { 0 };

@@ -113,7 +113,7 @@ impl Half {
             is_shared: false,
             failed_over: None,
             left: Instant::ZERO,
-            reported: [None; 3],
+            reported: Box::default(),
             finished: false,
             transcodes: false,
         };
@@ -388,7 +388,8 @@ impl Turn<'_> {
     /// Returns the end of a call that is over now, for its record.
     pub(super) fn billed_until(&self) -> Instant {
         let answered = self.half.record.answered.unwrap_or(self.now);
-        self.now.before(self.half.unbilled).max(answered)
+        let paused = self.resources.records.interruptions.find_long_pause(self.now);
+        self.now.before(self.half.unbilled).min(paused.unwrap_or(self.now)).max(answered)
     }
 
     /// The call is over for its users: closes the leg, hands in the record.
@@ -406,7 +407,9 @@ impl Turn<'_> {
         let cause = self.end_program(cause, status);
         let deserted = self.stop_transfer();
         if let Some(kept) = self.half.kept_leg() {
-            kept.clone().submit(cause, self.resources, self.now);
+            let mut kept = kept.clone();
+            kept.record.details.is_end_estimated = self.may_be_late() || self.half.has_late_times;
+            kept.submit(cause, self.resources, self.billed_until());
         }
         // The leg of a transferor that has hung up is not billed while the target rings.
         let ended =

@@ -7,46 +7,43 @@ use super::{Half, RestoredHalf, Side};
 use crate::resources::{Cdr, CdrRole, PopCommand, Record, Resources};
 
 /// The calls of a half that have an interim CDR, each with whether it was answered then.
-pub(super) type Reported = [Option<(CallId, bool)>; 3];
+pub(super) type Reported = Box<[(CallId, bool)]>;
 
 /// A call that a half will bill.
 type Billed<'a> = (CallId, CdrRole, &'a Record);
 
 impl Half {
-    fn list_billed(&self) -> [Option<Billed<'_>>; 3] {
-        if self.is_finished() {
-            return [None; 3];
-        }
+    fn list_billed(&self) -> impl Iterator<Item = Billed<'_>> {
         let role = self.role();
-        [
-            (role != CdrRole::Egress && self.counts()).then_some((
-                self.call_id,
-                role,
-                &self.record,
-            )),
-            self.program.as_ref().and_then(|program| program.parent_record()),
+        let own = (self.call_id, role, &self.record);
+        let program = self.program.as_deref();
+        let callees = program.into_iter().flat_map(|program| program.list_callees());
+        let all = [
+            Some(own).filter(|_| role != CdrRole::Egress && self.counts()),
+            program.and_then(|program| program.parent_record()),
             self.kept_leg().map(|kept| (kept.call_id, CdrRole::Local, &kept.record)),
-        ]
+        ];
+        let callees = callees.map(|(call, record)| (call, CdrRole::Ingress, record));
+        all.into_iter().flatten().chain(callees).filter(|_| !self.is_finished())
     }
 
     /// Follows each change of the half.
     pub(super) fn update_interim_cdrs(&mut self, resources: &mut Resources) {
-        let billed = self.list_billed();
-        let current =
-            billed.map(|it| it.map(|(call, _, record)| (call, record.answered.is_some())));
-        if current == self.reported {
+        let state = |(call, _, record): Billed<'_>| (call, record.answered.is_some());
+        if self.list_billed().map(state).eq(self.reported.iter().copied()) {
             return;
         }
-        for (call, role, record) in billed.into_iter().flatten() {
-            if !self.reported.contains(&Some((call, record.answered.is_some()))) {
+        for (call, role, record) in self.list_billed() {
+            if !self.reported.contains(&(call, record.answered.is_some())) {
                 let at = record.answered.unwrap_or(record.started);
                 let cdr = record.to_interim(&resources.config.id, call, role, at);
                 resources.records.running.insert(call);
                 resources.command(PopCommand::InterimCdr(Box::new(cdr)));
             }
         }
-        for (call, _) in std::mem::replace(&mut self.reported, current).into_iter().flatten() {
-            let is_gone = current.iter().flatten().all(|(other, _)| *other != call);
+        let current = self.list_billed().map(state).collect();
+        for (call, _) in std::mem::replace(&mut self.reported, current) {
+            let is_gone = self.reported.iter().all(|(other, _)| *other != call);
             if is_gone && resources.records.running.remove(&call) {
                 resources.command(PopCommand::CloseInterimCdr { call, ended: self.left });
             }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use pop_core::billing::Rank;
 use pop_core::billing::journal::RUNNING;
@@ -30,6 +30,7 @@ const FILE_BYTES_MAX: u64 = 128 << 20;
 const BATCH_MAX: usize = 1_000;
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(30);
+const EXPIRY_INTERVAL: Duration = Duration::from_hours(1);
 /// The control plane forgets a call after 35 days, and would then grant it again.
 const AGE_MAX: Duration = Duration::from_hours(30 * 24);
 
@@ -82,12 +83,27 @@ impl Claims {
 
     /// Repeats the claims for as long as the process runs. An estimated record waits `wait` for a better one.
     pub async fn run(self, pop: PopId, wait: Duration, control: Arc<control::Shared>) {
-        while self.outbox.wants(CALL_BILLED) {
+        let interval = (wait / 8).min(INTERVAL_MAX);
+        let mut estimates_from = Instant::now();
+        let mut expired = None::<Instant>;
+        loop {
             tokio::time::sleep(INTERVAL_MIN).await;
-            let error = self.claim_all(&pop, wait, &control).await.err();
-            let error = error.map(|error| format!("{error:#}"));
-            failures::note(Activity::CdrClaim, pop.as_str(), error.as_deref());
-            let interval = (wait / 8).min(INTERVAL_MAX);
+            if expired.is_none_or(|at| at.elapsed() >= EXPIRY_INTERVAL) {
+                expired = Some(Instant::now());
+                let this = self.clone();
+                // It fails if there is no file.
+                let _outcome = spawn_blocking(move || this.settle(&CdrGrants::default())).await;
+            }
+            if self.outbox.wants(CALL_BILLED) {
+                let has_estimates = estimates_from <= Instant::now();
+                let error = self.claim_all(&pop, wait, has_estimates, &control).await.err();
+                if error.is_some() {
+                    // Other POPs may have been unable to say that they still carry such a call.
+                    estimates_from = Instant::now() + 3 * (interval + INTERVAL_MIN);
+                }
+                let error = error.map(|error| format!("{error:#}"));
+                failures::note(Activity::CdrClaim, pop.as_str(), error.as_deref());
+            }
             let _elapsed = tokio::time::timeout(interval, self.added.notified()).await;
         }
     }
@@ -96,13 +112,20 @@ impl Claims {
         &self,
         pop: &PopId,
         wait: Duration,
+        has_estimates: bool,
         control: &control::Shared,
     ) -> anyhow::Result<()> {
         let this = self.clone();
-        let (claims, running) =
+        let (mut claims, running) =
             spawn_blocking(move || (this.list_claims(), this.list_running(wait / 4))).await?;
+        let has_claims = !claims.is_empty();
+        claims.retain(|claim| has_estimates || !claim.is_estimated);
         let wait_seconds = u32::try_from(wait.as_secs())?;
         let request = CdrClaims { pop_id: pop.to_string(), wait_seconds, ..CdrClaims::default() };
+        if has_claims && claims.is_empty() {
+            // An empty request shows whether the control plane has a quorum again.
+            control.claim_cdrs(request.clone()).await?;
+        }
         for running in running.chunks(BATCH_MAX) {
             control.claim_cdrs(CdrClaims { running: running.to_vec(), ..request.clone() }).await?;
         }
@@ -113,8 +136,7 @@ impl Claims {
             all.granted.extend(grants.granted);
             all.denied.extend(grants.denied);
         }
-        // A file without claims has only records that are too old.
-        if all != CdrGrants::default() || claims.is_empty() && self.data_dir.join(FILE).exists() {
+        if all != CdrGrants::default() {
             let this = self.clone();
             spawn_blocking(move || this.settle(&all)).await??;
         }
@@ -147,7 +169,7 @@ impl Claims {
         records.filter(|it| age(it.started) >= age_min).map(|it| it.call.0.to_vec()).collect()
     }
 
-    /// Sends the granted records, and removes them and the denied ones.
+    /// Sends the granted records, and removes them, the denied ones and those that are too old.
     fn settle(&self, grants: &CdrGrants) -> std::io::Result<()> {
         let key = |claim: &CdrClaim| (claim.call_id.clone(), claim.rank);
         let decided = BTreeSet::from_iter(grants.granted.iter().chain(&grants.denied).map(key));

@@ -49,10 +49,10 @@ pub(super) enum Entry {
         call: CallId,
         line: String,
     },
-    /// A call has left without a CDR. With no end, its CDR could not be queued.
+    /// A call has left without a CDR, or its CDR could not be queued.
     Closed {
         call: CallId,
-        ended: Option<SystemTime>,
+        ended: SystemTime,
     },
     Partial {
         line: String,
@@ -178,7 +178,7 @@ impl Disk {
             Entry::Settled { call, settlement } => self.settle(call, settlement, batch),
             Entry::Interim { call, line } => self.running.add(call, line, ()),
             Entry::Closed { call, ended } => {
-                let until = ended.map_or(jiff::Timestamp::MIN, timestamp);
+                let until = timestamp(ended);
                 let interim = self.running.take(call);
                 batch.partial.extend(interim.and_then(|(line, ())| line::extend(&line, until)));
             }

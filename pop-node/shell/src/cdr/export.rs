@@ -43,17 +43,21 @@ fn order(name: &str) -> (usize, &str) {
     (FIRST_FILES.iter().position(|first| *first == name).unwrap_or(FIRST_FILES.len()), name)
 }
 
-fn list_files(data_dir: &Path) -> Vec<String> {
-    let list = |folder: String| {
-        let entries = fs::read_dir(data_dir.join(&folder)).into_iter().flatten().flatten();
-        entries.filter_map(move |entry| Some(format!("{folder}{}", entry.file_name().to_str()?)))
+fn list_files(data_dir: &Path) -> io::Result<Vec<String>> {
+    let list = |folder: &str| -> io::Result<Vec<String>> {
+        let name = |entry: fs::DirEntry| format!("{folder}{}", entry.file_name().to_string_lossy());
+        fs::read_dir(data_dir.join(folder))?.map(|entry| entry.map(name)).collect()
     };
-    let is_own =
-        |name: &String| name == PROVISIONAL || name.starts_with(PARTIAL) || name.starts_with("cdr");
-    let copies = list("copies/".into()).flat_map(|pop| list(format!("{pop}/")));
-    let mut names = Vec::from_iter(list(String::new()).filter(is_own).chain(copies));
-    names.sort_by(|a, b| order(a).cmp(&order(b)));
+    let mut names = list("")?;
+    let pops =
+        if names.iter().any(|name| name == "copies") { list("copies/")? } else { Vec::new() };
     names
+        .retain(|name| name == PROVISIONAL || name.starts_with(PARTIAL) || name.starts_with("cdr"));
+    for pop in pops {
+        names.extend(list(&format!("{pop}/"))?);
+    }
+    names.sort_by(|a, b| order(a).cmp(&order(b)));
+    Ok(names)
 }
 
 struct Reader {
@@ -110,16 +114,22 @@ pub(crate) fn read_page(data_dir: &Path, about: &CdrsQuestion) -> Result<Page, S
         return Ok(Page { running, next_page_token: format!("0 0 {PROVISIONAL}"), ..reader.page });
     }
     let at = Position::read(&about.page_token).ok_or("page_token is not from an earlier page")?;
-    for name in list_files(data_dir).into_iter().filter(|name| order(name) >= order(&at.name)) {
+    let names = list_files(data_dir).map_err(|error| format!("cannot list data_dir: {error}"))?;
+    for name in names.into_iter().filter(|name| order(name) >= order(&at.name)) {
         let path = data_dir.join(&name);
-        let Ok(file) = fs::metadata(&path) else { continue };
-        if !file.is_file() || file.modified().is_ok_and(|modified| modified < from) {
-            continue;
-        }
-        let inode = file.ino();
-        let is_resumed = name == at.name && inode == at.inode;
-        match reader.read(&path, if is_resumed { at.offset } else { 0 }) {
-            Ok(Some(offset)) => {
+        let read = fs::metadata(&path).and_then(|file| {
+            if !file.is_file() {
+                return Err(io::Error::other("it is no regular file"));
+            }
+            if file.modified()? < from {
+                return Ok(None);
+            }
+            let is_resumed = name == at.name && file.ino() == at.inode;
+            let next = reader.read(&path, if is_resumed { at.offset } else { 0 })?;
+            Ok(next.map(|offset| (file.ino(), offset)))
+        });
+        match read {
+            Ok(Some((inode, offset))) => {
                 reader.page.next_page_token = format!("{inode} {offset} {name}");
                 break;
             }
@@ -155,6 +165,7 @@ mod tests {
         write("copies/sin1/1970-01-01.jsonl", lines(900..950, inside));
         write(RUNNING, lines(3_000..3_001, inside));
         write("cdr.jsonl.2.gz", "\x1f".into());
+        std::os::unix::fs::symlink("/dev/null", dir.path().join("cdr.jsonl.3")).unwrap();
         let mut about = CdrsQuestion { from_ms: 1_000, until_ms: 2_000, ..<_>::default() };
         let mut pages = Vec::new();
         while pages.is_empty() || !about.page_token.is_empty() {
@@ -170,6 +181,6 @@ mod tests {
         let calls = records.map(|line| Candidate::read(line).unwrap().call);
         assert_eq!(std::collections::BTreeSet::from_iter(calls).len(), 1_000);
         assert_eq!(pages[0].running, [format!("{:032x}", 3_000)]);
-        assert_eq!(pages.last().unwrap().unread.len(), 1);
+        assert_eq!(pages.last().unwrap().unread.len(), 2);
     }
 }

@@ -65,7 +65,7 @@ pub(super) fn append_or_log(path: &Path, records: &[String], drops: &Drops) {
 /// Replaces a file at once. Without lines, it is removed.
 pub(super) fn replace(path: &Path, lines: &str) -> io::Result<()> {
     if lines.is_empty() {
-        return fs::remove_file(path);
+        return if path.exists() { fs::remove_file(path) } else { Ok(()) };
     }
     let new = path.with_extension("jsonl.new");
     if new.exists() {

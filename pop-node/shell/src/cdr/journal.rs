@@ -20,6 +20,7 @@ pub(super) struct Journal<T> {
     added: String,
     removed: BTreeSet<CallId>,
     obsolete: usize,
+    alive: Option<String>,
 }
 
 pub(super) fn read(path: &Path) -> Contents {
@@ -30,7 +31,14 @@ impl<T: Default> Journal<T> {
     pub(super) fn open(path: PathBuf) -> Self {
         let records = read(&path).records.into_iter();
         let records = records.map(|(call, line)| (call, (line, T::default()))).collect();
-        Self { path, records, added: String::new(), removed: BTreeSet::new(), obsolete: 0 }
+        Self {
+            path,
+            records,
+            added: String::new(),
+            removed: BTreeSet::new(),
+            obsolete: 0,
+            alive: None,
+        }
     }
 
     pub(super) fn calls(&self) -> Vec<CallId> {
@@ -56,7 +64,7 @@ impl<T: Default> Journal<T> {
 
     pub(super) fn note_alive(&mut self, at: jiff::Timestamp) {
         self.obsolete += 1;
-        self.added.push_str(&journal::alive(at));
+        self.added.push_str(self.alive.insert(journal::alive(at)));
     }
 
     /// With `is_synced`, returns when the added records are on disk. If that fails, they are still in memory.
@@ -78,14 +86,19 @@ impl<T: Default> Journal<T> {
             || self.records.is_empty() && !lines.is_empty()
         {
             self.obsolete = 0;
-            let lines: String = self.records.values().map(|(line, _)| line.as_str()).collect();
-            super::files::replace(&self.path, &lines)
+            let alive = self.alive.iter().filter(|_| !self.records.is_empty());
+            let lines = self.records.values().map(|(line, _)| line).chain(alive);
+            super::files::replace(&self.path, &String::from_iter(lines.map(String::as_str)))
         } else if lines.is_empty() {
             Ok(())
         } else {
             let file = File::options().append(true).open(&self.path);
             file.and_then(|mut file| file.write_all(lines.as_bytes()))
         };
+        if written.is_err() {
+            // The file still has the taken records, so the next write replaces it.
+            self.obsolete = usize::MAX / 2;
+        }
         self.log_failure(written);
     }
 
@@ -120,6 +133,7 @@ mod tests {
             let line = format!("{{\"call_id\":\"{call}\",\"ended\":\"2026-01-01T00:00:00Z\"}}\n");
             journal.add(call, line, ());
         }
+        journal.note_alive(jiff::Timestamp::UNIX_EPOCH);
         journal.write_added(true);
         let (line, ()) = journal.take(call(1)).unwrap();
         journal.add(call(1), line, ());
@@ -130,7 +144,8 @@ mod tests {
 
         (1..=TAKEN).for_each(|number| drop(journal.take(call(number))));
         journal.write_removed();
-        assert_eq!(fs::read_to_string(&journal.path).unwrap().lines().count(), 1);
+        let text = fs::read_to_string(&journal.path).unwrap();
+        assert!(text.lines().count() == 2 && text.contains("alive"), "{text}");
         assert_eq!(open().calls(), [call(TAKEN + 1)]);
 
         journal.take(call(TAKEN + 1)).unwrap();

@@ -113,7 +113,7 @@ impl Writer {
     }
 
     pub fn close_interim(&self, call: CallId, ended: Instant) {
-        self.enqueue(Entry::Closed { call, ended: Some(self.clock.wall(ended)) });
+        self.enqueue(Entry::Closed { call, ended: self.clock.wall(ended) });
     }
 
     pub fn write_partial(&self, cdr: &Cdr) {
@@ -132,9 +132,9 @@ impl Writer {
             return;
         };
         match entry {
-            Entry::Billable { call, line, .. } => {
+            Entry::Billable { call, line, ending, .. } => {
                 files::log_lost(&line, &self.drops);
-                self.decide(Entry::Closed { call, ended: None });
+                self.decide(Entry::Closed { call, ended: ending.at });
             }
             Entry::Unbilled { line: Some(line), .. } | Entry::Partial { line } => {
                 files::log_lost(&line, &self.drops);

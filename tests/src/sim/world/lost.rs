@@ -145,7 +145,8 @@ impl World {
         let now = self.now;
         self.schedule(now + BEAT, Due::Beat { pop: region });
         self.answer_beat(region);
-        if region == 0 {
+        // After overlapping partitions, a POP that returns keeps a call until the others say that they have it.
+        if region == 0 && !self.plan.has_probes {
             self.check_owners();
         }
     }

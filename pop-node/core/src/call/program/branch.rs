@@ -315,6 +315,8 @@ impl Branch {
         let status = if self.record.answered.is_some() { Status::OK } else { status };
         self.cancel(Vec::new(), turn.resources);
         let pop = turn.resources.config.id.clone();
+        self.record.details.is_end_estimated = self.record.answered.is_some()
+            && turn.resources.may_be_late(self.record.peer.as_ref(), turn.now);
         let cdr = self.record.close(pop, self.call_id, cause, status, turn.now);
         turn.resources.records.add(cdr, BTreeMap::new(), turn.now);
     }

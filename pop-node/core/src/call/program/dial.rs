@@ -11,7 +11,7 @@ use proto::call::{
     ConnectTarget, Forwarding, Media, TargetCall,
 };
 use proto::e164::E164;
-use proto::id::{PopId, TrunkId};
+use proto::id::{CallId, PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
 use super::address::number_for_name;
@@ -77,6 +77,12 @@ impl Ringing {
 }
 
 impl Program {
+    /// Lists the calls to the callees that ring or are being screened.
+    pub(in crate::call) fn list_callees(&self) -> impl Iterator<Item = (CallId, &Record)> {
+        let branches = self.ringing.iter().flat_map(|ringing| &ringing.branches);
+        branches.map(|branch| (branch.call_id, &branch.record))
+    }
+
     /// Returns the order for the latest attempt, unless the node has taken it back.
     pub(super) fn standing_order(&self) -> Option<&CallConnect> {
         let connect = self.kept.orders.as_ref()?.connect.as_ref()?;

@@ -161,6 +161,28 @@ fn a_call_whose_checkpoint_reached_only_one_standby_is_billed_once() {
 }
 
 #[test]
+fn a_call_whose_checkpoint_reached_only_one_standby_is_on_record_there() {
+    for (unaware, other) in STANDBYS {
+        let mut world = after(&format!("dies {unaware}; {ANSWER}; wait 100ms; wakes {unaware}"));
+        play(&mut world, "dies fra1; lost fra1; wait 6s");
+        let mut records = world.interim.iter().filter(|(pop, _)| pop.as_str() == other);
+        assert!(records.any(|(_, cdr)| cdr.answered.is_some()), "{}", world.trace);
+    }
+}
+
+#[test]
+fn a_long_pause_of_its_pop_is_not_billed_to_a_call_that_ended_in_it() {
+    let mut world = World::new();
+    play(&mut world, &format!("{ANSWER}; wait 2s"));
+    let paused = world.now;
+    play(&mut world, "dies fra1; wait 20s; wakes fra1");
+    let now = world.now;
+    world.pop(&fra1()).handle_pause(paused, now);
+    play(&mut world, "alice hangs up; wait 1s");
+    assert_eq!((world.cdrs[0].ended, world.cdrs[0].details.is_end_estimated), (paused, true));
+}
+
+#[test]
 fn a_standby_that_missed_the_end_of_a_call_does_not_bill_it_when_the_other_is_lost() {
     for (unaware, other) in STANDBYS {
         let mut world = hung_up();

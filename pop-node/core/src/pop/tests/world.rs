@@ -35,6 +35,8 @@ pub(super) struct World {
     pub(super) pops: BTreeMap<PopId, Pop>,
     pub(super) phones: BTreeMap<String, Phone>,
     pub(super) cdrs: Vec<Cdr>,
+    /// Interim and partial records, each with the POP that has it.
+    pub(super) interim: Vec<(PopId, Cdr)>,
     pub(super) provisional: BTreeMap<(PopId, proto::id::CallId), Box<Cdr>>,
     /// The lookups of certificates and scores that nobody has answered yet.
     pub(super) lookups: Vec<(PopId, crate::pop::CallerLookup)>,
@@ -134,6 +136,7 @@ impl World {
             pops,
             phones: numbers::phones(),
             cdrs: Vec::new(),
+            interim: Vec::new(),
             provisional: BTreeMap::new(),
             lookups: Vec::new(),
             nodes: Nodes::default(),
@@ -305,9 +308,10 @@ impl World {
                     self.execute(id, PopCommand::Cdr(cdr));
                 }
             }
-            PopCommand::InterimCdr(_)
-            | PopCommand::CloseInterimCdr { .. }
-            | PopCommand::PartialCdr(_) => {}
+            PopCommand::InterimCdr(cdr) | PopCommand::PartialCdr(cdr) => {
+                self.interim.push((id.clone(), *cdr));
+            }
+            PopCommand::CloseInterimCdr { .. } => {}
             PopCommand::FloatingAddress(command) => self.move_address(id, command),
             PopCommand::Inherit(heritage) => {
                 self.note(&format!("{id} has the addresses of {}", heritage.pop));

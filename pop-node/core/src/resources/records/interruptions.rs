@@ -36,6 +36,12 @@ impl Interruptions {
         self.pause.filter(|(_, ended)| now.since(*ended) < LATE_BYE_WINDOW).map(|(began, _)| began)
     }
 
+    /// Returns the start of such a pause if it was so long that the calls which end now have ended in it.
+    pub(crate) fn find_long_pause(&self, now: Instant) -> Option<Instant> {
+        let is_long = self.pause.is_some_and(|(began, ended)| ended.since(began) > LATE_BYE_WINDOW);
+        self.find_pause(now).filter(|_| is_long)
+    }
+
     fn is_recent(&self, pop: &PopId, now: Instant) -> bool {
         self.returns.get(pop).is_some_and(|ended| now.since(*ended) < LATE_BYE_WINDOW)
     }

@@ -83,6 +83,16 @@ fn a_callee_is_joined_after_its_screening_and_billed_from_its_answer() {
 }
 
 #[test]
+fn a_callee_is_on_record_as_answered_while_it_is_screened() {
+    for (callee, other) in PAIRS {
+        let story = Story::in_menu().screen(callee, other);
+        let (_, cdr) = story.world.interim.last().unwrap();
+        assert!(cdr.answered.is_some() && cdr.details.parent.is_some(), "{cdr:?}");
+        assert_eq!(cdr.trunk_out.as_ref().unwrap().as_str(), callee);
+    }
+}
+
+#[test]
 fn a_caller_that_still_rings_is_answered_only_after_the_screening() {
     let mut story = Story::new();
     story.play(CALL);
