@@ -97,6 +97,10 @@ impl Resources {
         now: Instant,
     ) {
         let mut old = self.taps.legs.remove(&leg).unwrap_or_default();
+        if old.is_empty() && !orders.is_empty() {
+            // Packets are numbered from here on, so that a node can tell what it missed before it was ready.
+            self.media(MediaCommand::Tap { leg, taps: Vec::new() });
+        }
         let flowed = flowing(&old);
         let mut taps = Vec::<OrderedTap>::new();
         for (n, order) in orders.iter().enumerate() {

@@ -85,7 +85,11 @@ fn said(pop: &mut Pop, ms: u64) -> String {
 #[test]
 fn a_lost_recorder_is_tapped_again_or_replaced_and_counts_from_the_same_beginning() {
     let pop = &mut pop();
-    assert_eq!(order(pop, &taps(&[1, 2], false), &[], 100), "n1 open 0; n2 open 0; [n1]; [n1, n2]");
+    assert_eq!(
+        order(pop, &taps(&[1, 2], false), &[], 100),
+        "[]; n1 open 0; n2 open 0; [n1]; [n1, n2]",
+        "the media plane counts packets before a node is ready"
+    );
     assert_eq!(order(pop, &taps(&[1, 2], false), &[], 200), "");
     pop.handle_link("n2".parse().unwrap(), LinkState::Down, at(300));
     pop.handle_timeout(at(1_300));
@@ -112,6 +116,6 @@ fn a_pause_and_the_age_of_a_tap_go_on_at_a_pop_that_is_younger_than_the_call() {
     let ages_ms = old.resources.taps.ages(LEG, &paused, at(9_000));
     old.resources.leave_taps(LEG);
     assert_eq!(said(old, 9_000), "n1 closed");
-    assert_eq!(order(new, &paused, &ages_ms, 10), "n1 open 9000");
+    assert_eq!(order(new, &paused, &ages_ms, 10), "[]; n1 open 9000");
     assert_eq!(order(new, &taps(&[1], false), &[], 510), "n1 running 9500; [n1]");
 }

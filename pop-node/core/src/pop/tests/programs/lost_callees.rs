@@ -235,7 +235,7 @@ fn a_tap_goes_on_through_a_hold_and_a_transfer() {
         assert!(story.has_got(first, &Method::Bye) && story.heard() == "near");
         story.play(&format!("{second} answers pcma; wait 100ms"));
         assert_eq!(story.heard(), second);
-        assert_eq!(story.world.trace.matches("media: tap").count(), 1);
+        assert_eq!(story.world.trace.matches("media: tap").count(), 2, "ordered, and ready");
         assert_eq!(story.hang_up().len(), 3);
     }
 }
