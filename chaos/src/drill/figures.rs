@@ -46,18 +46,18 @@ pub enum Lost {
     Intermittent,
     /// Both sides heard again, but not for long enough before the drill ended.
     TooLate,
+    /// The packets of the last seconds have arrived, but in bursts with audible pauses between them.
+    Delayed,
 }
 
 impl Lost {
-    /// All, for tables.
-    pub const ALL: [Self; 4] = [Self::Ended, Self::Silent, Self::Intermittent, Self::TooLate];
-
     pub const fn words(self) -> &'static str {
         match self {
             Self::Ended => "ended by itself",
             Self::Silent => "a side never heard again",
             Self::Intermittent => "heard in pieces only",
             Self::TooLate => "heard again too late",
+            Self::Delayed => "heard completely, but with pauses",
         }
     }
 }
@@ -108,7 +108,12 @@ pub fn audio_result(ears: [&Arrivals; 2], ended: bool, watch: WatchPeriod) -> Au
     } else if ears.iter().any(at_end) {
         Some(Lost::Silent)
     } else if watch.end - back < watch.two_way {
-        Some(Lost::TooLate)
+        let last = WatchPeriod { fault: watch.end.before(watch.two_way), ..watch };
+        let is_complete = |ear: &&Arrivals| {
+            share(ear, last.fault, last.end) >= HEARD_AFTER_MIN
+                && longest_gap(ear, last) <= TOLERATED_GAP
+        };
+        Some(if ears.iter().all(is_complete) { Lost::Delayed } else { Lost::TooLate })
     } else if ears
         .iter()
         .any(|arrivals_in| share(arrivals_in, listened, watch.end) < HEARD_AFTER_MIN)
@@ -299,6 +304,15 @@ mod tests {
         let whole =
             |arrivals_in| audio_result([&clean, arrivals_in], false, WATCH).whole.as_millis();
         assert_eq!([whole(&clean), whole(&bursts), whole(&holes)], [0, 5_000, 4_620]);
+    }
+
+    #[test]
+    fn packets_that_are_held_up_differ_from_packets_that_are_missing() {
+        let sent = || (0..30_000).step_by(20);
+        let bursts: Arrivals = sent().map(|at| ms(at / 300 * 300 + 300)).collect();
+        let holes: Arrivals = sent().filter(|at| at % 1_000 >= 300).map(ms).collect();
+        let lost = |ear| audio_result([ear; 2], false, WATCH).lost;
+        assert_eq!([lost(&bursts), lost(&holes)], [Some(Lost::Delayed), Some(Lost::TooLate)]);
     }
 
     #[test]

@@ -199,7 +199,13 @@ pub async fn perform(
         overlapping(&drill, settings, screen).await?
     };
     runs.sort_by_key(|(number, _)| *number);
-    let runs: Vec<Run> = runs.into_iter().map(|(_, run)| run).collect();
+    let mut runs: Vec<Run> = runs.into_iter().map(|(_, run)| run).collect();
+    if drill.cpu.is_some() {
+        // The rows of gaps report such calls.
+        for call in runs.iter_mut().flat_map(|run| &mut run.calls) {
+            call.audio_result.lost.take_if(|lost| *lost == figures::Lost::Delayed);
+        }
+    }
     let mut rows = judge(&drill, &runs);
     if drill.cpu.is_some() {
         verdict::allow_for_cpu_limit(&mut rows, &runs);
@@ -226,6 +232,7 @@ fn judge(drill: &Drill, runs: &[Run]) -> Vec<Row> {
     if drill.has_domains() {
         rows.extend(domains::judge::rows(runs, &drill.verdict));
     }
+    rows.extend(recordings::start_row(runs));
     if drill.has_pairs() {
         rows.extend(pairs::rows(runs, &drill.verdict));
     }

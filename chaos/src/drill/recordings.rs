@@ -2,12 +2,32 @@
 
 use std::time::Duration;
 
-use proto::recording::Merged;
+use proto::recording::{Cause, Gap, Merged};
+
+use super::verdict::{Bound, Row, Run, delays};
 
 /// Longer than a key, during which the caller's voice pauses, and than any pause in its speech.
 const HOLE_MS: u32 = 400;
 /// The beginning of a recording is a few trips between POP and node after the answer.
 const MARGIN: Duration = Duration::from_secs(1);
+
+const START: &str = "recordings begin after, max";
+
+/// The POP was still connecting to the recorders.
+fn is_start(gap: &Gap) -> bool {
+    gap.from_ms == 0 && gap.channel == 0 && gap.cause == Cause::Lost
+}
+
+/// Returns an entry of [`Run::delays`].
+pub(super) fn start_delay(recording: &Merged) -> (&'static str, Duration) {
+    let gap = recording.gaps.iter().find(|gap| is_start(gap));
+    (START, Duration::from_millis(gap.map_or(0, |gap| gap.to_ms.into())))
+}
+
+pub(super) fn start_row(runs: &[Run]) -> Option<Row> {
+    let ours = delays(runs, START).into_iter().max()?.as_millis() as f64;
+    Some(Row { name: START.into(), ours, unit: "ms", target: Some(Bound::AtMost(HOLE_MS.into())) })
+}
 
 /// `outage` is how long the caller heard nothing, if the POP was lost. Otherwise the recording must be whole.
 pub(super) fn check(
@@ -24,7 +44,8 @@ pub(super) fn check(
     }
     // Only what the caller says is never interrupted.
     let gaps: Vec<_> = recording.gaps.iter().filter(|gap| gap.channel == 0).collect();
-    let lengths = gaps.iter().map(|gap| gap.to_ms.saturating_sub(gap.from_ms));
+    let later = gaps.iter().filter(|gap| !is_start(gap));
+    let lengths = later.map(|gap| gap.to_ms.saturating_sub(gap.from_ms));
     let marked = Duration::from_millis(lengths.filter(|ms| *ms > HOLE_MS).map(u64::from).sum());
     if marked > outage.map_or(Duration::ZERO, |outage| outage + MARGIN) {
         return Err(format!("the recording has longer gaps than the fault explains: {gaps:?}"));

@@ -84,9 +84,10 @@ impl Centre<'_> {
                 format!("{}: {billed} records of {} calls to leads", self.hotline, called.len());
             cdrs.extend((!expected.contains(&billed)).then_some(words));
             let (calls, history) = self.check_history(mesh, &index, outage).await?;
-            let recordings = self.check_recordings(mesh, &index, &ends).await?;
+            let (starts, recordings) = self.check_recordings(mesh, &index, &ends).await?;
             if cdrs.len() + history.len() + recordings.len() == 0 || endpoint::now() >= deadline {
                 run.records.extend(cdrs);
+                run.delays.extend(starts);
                 add_findings(&mut self.run, HISTORY, calls, history);
                 add_findings(&mut self.run, RECORDINGS, ends.len(), recordings);
                 break;
@@ -222,12 +223,14 @@ impl Centre<'_> {
     }
 
     /// `ends` has, for each caller, the end of its call and its silence if it lost its POP.
+    ///
+    /// Returns how late the recordings begin, and what is wrong with them.
     async fn check_recordings(
         &self,
         mesh: &Mesh,
         index: &RecordIndex,
         ends: &[(Instant, Option<Duration>)],
-    ) -> Result<Vec<String>> {
+    ) -> Result<(Vec<(&'static str, Duration)>, Vec<String>)> {
         let store = Store::open(&self.deployment.recordings.display().to_string())?;
         let keys = [PrivateKey::read(&self.deployment.desk.dir.join("domain.key"))?];
         let stored = store.list(None).await?;
@@ -237,6 +240,7 @@ impl Centre<'_> {
             stored.iter().flat_map(|entry| &entry.parts).filter(|part| !is_inside(&part.node));
         let mut found =
             Vec::from_iter(outside.map(|part| format!("{}: outside its domain", part.name)));
+        let mut starts = Vec::new();
         for (caller, (ended, outage)) in self.callers.all.iter().zip(ends) {
             let id = records::call_id(index, &caller.number);
             let mut own = Vec::new();
@@ -246,11 +250,12 @@ impl Centre<'_> {
                     Err(why) => found.push(format!("{}: {why:#}", caller.number)),
                 }
             }
+            starts.extend(own.iter().map(recordings::start_delay));
             let length = *ended - caller.queued_at.unwrap_or(*ended);
             let outage = outage.filter(|_| caller.stage != Stage::Menu);
             let checked = recordings::check(&own, length, outage);
             found.extend(checked.err().map(|why| format!("{}: {why}", caller.number)));
         }
-        Ok(found)
+        Ok((starts, found))
     }
 }

@@ -42,6 +42,7 @@ const RECOVERY: Duration = Duration::from_secs(15);
 /// For each sign that desk works. A campaign repeats a call that the mesh refused after a minute.
 const STEP_TIMEOUT: Duration = Duration::from_secs(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(3);
 /// Longer than any caller stays in the menu.
 const SOUND_SECONDS: usize = 150;
 
@@ -82,10 +83,14 @@ fn add_findings(run: &mut Run, row: &'static str, checked: usize, found: Vec<Str
 /// Returns when it came true, or when the wait timed out. An error counts as false.
 async fn time_of(is_true: impl AsyncFn() -> Result<bool>) -> Instant {
     let deadline = endpoint::now() + STEP_TIMEOUT;
-    while !is_true().await.unwrap_or(false) && endpoint::now() < deadline {
-        sleep(POLL_INTERVAL).await;
+    loop {
+        let began = endpoint::now();
+        if is_true().await.unwrap_or(false) || endpoint::now() >= deadline {
+            return endpoint::now();
+        }
+        // A query starts psql, which must not take scarce CPU time from desk. One that hangs has used none.
+        sleep((2 * (endpoint::now() - began)).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX)).await;
     }
-    endpoint::now()
 }
 
 async fn serve_sounds(mesh: &Mesh) -> Result<WebServer> {

@@ -304,6 +304,7 @@ impl<'a> Runner<'a> {
                     self.store.read(listed, &self.keys).await.ok().map(|opened| opened.merged),
                 );
             }
+            self.run.delays.extend(recordings.iter().map(super::recordings::start_delay));
             let prompts = self.prompts.heard(packet_log);
             let outage = lost_pop.then_some(account.audio_result.silent);
             let evidence = Evidence {
