@@ -392,9 +392,9 @@ fn an_opt_out_and_a_voicemail_arrive_once_although_desk_is_stopped_and_their_nod
         let inbox = api.get("/v1/conversations").await?;
         assert_eq!(inbox["items"].as_array().map(Vec::len), Some(1), "{inbox}");
         let id = inbox["items"][0]["id"].as_str().unwrap_or_default();
-        let conversation = api.get(&format!("/v1/conversations/{id}")).await?.to_string();
-        assert_eq!(conversation.matches("voicemail.wav").count(), 1, "{conversation}");
-        assert!(conversation.contains("\"duration_s\":2"), "{conversation}");
+        let messages = api.get(&format!("/v1/conversations/{id}")).await?["messages"].take();
+        assert_eq!(messages.as_array().map(Vec::len), Some(1), "{messages}");
+        assert_eq!(messages[0]["attachments"][0]["size"], 44 + 2 * 16_000, "two seconds of WAV");
         Ok(())
     });
 }
