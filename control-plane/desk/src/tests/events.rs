@@ -75,7 +75,7 @@ async fn a_ticket_whose_end_is_late_is_lost_until_it_comes(site: Site) {
     for (minutes, result) in [(2, Value::Null), (4, json!("lost"))] {
         maintenance::run_once(&site.desk, MONDAY + minutes * MINUTE).await.unwrap();
         assert_eq!(site.rows("ticket").await[0]["result"], result);
-        let is_announced = json!(site.rows("job").await).to_string().contains("ticket.ended");
+        let is_announced = site.rows("job").await.iter().any(|job| job["kind"] == "webhook");
         assert_eq!(is_announced, result == "lost");
     }
     site.receive(&[ended]).await;
