@@ -155,6 +155,10 @@ fn number(value: f64) -> String {
 
 /// The rows of one or more runs of the same drill.
 pub fn rows(runs: &[Run], targets: &Targets) -> Vec<Row> {
+    if targets.billed_within.is_some() {
+        let [_, crashes] = process_rows(runs);
+        return super::billing::rows(runs).into_iter().chain([crashes]).collect();
+    }
     let touched: Vec<&CallResult> =
         runs.iter().flat_map(|r| &r.calls).filter(|c| c.touched).collect();
     let others: Vec<&CallResult> =
@@ -188,10 +192,7 @@ pub fn rows(runs: &[Run], targets: &Targets) -> Vec<Row> {
         ended.filter(|c| c.bye_error.is_some()).count(),
     ));
     let [records, crashes] = process_rows(runs);
-    match targets.billed_within {
-        Some(_) => rows.extend(super::billing::rows(runs)),
-        None => rows.push(records),
-    }
+    rows.push(records);
     rows.push(none("calls held by two POPs at the end", runs.iter().map(|r| r.twice.len()).sum()));
     let stale = runs.iter().flat_map(|r| &r.calls).filter(|call| call.stale > 0);
     rows.push(none("calls disturbed by who no longer has them", stale.count()));

@@ -83,9 +83,15 @@ fn a_killed_pop_costs_no_call() {
 /// Returns the number of answered calls.
 async fn bills_each_call_once(drill: drill::Drill) -> Result<f64> {
     let outcome = drill::perform(drill, &Settings::once()?, &mut Screen::stdout()).await?;
-    assert!(outcome.runs[0].flaws.is_empty(), "{:#?}", outcome.runs[0].flaws);
+    let flaws = Vec::from_iter(outcome.runs.iter().flat_map(|run| &run.flaws));
+    assert!(flaws.is_empty(), "{flaws:#?}");
     assert_holds(&outcome);
-    Ok(outcome.rows.iter().find(|row| row.name.contains("saw answered")).unwrap().ours)
+    Ok(outcome
+        .rows
+        .iter()
+        .filter(|row| row.name.contains("saw answered"))
+        .map(|row| row.ours)
+        .sum())
 }
 
 #[test]

@@ -195,8 +195,14 @@ impl RawDrill {
         if verdict.new_calls.is_some() {
             ensure!(load.new.is_some(), "verdict.new_calls: needs a [load.new] section");
         }
+        let Targets { two_way, new_calls_after, billed_within, .. } = verdict;
         ensure!(
-            verdict.billed_within.is_none() || load.has_only_carriers(),
+            billed_within.is_none()
+                || verdict == Targets { two_way, new_calls_after, billed_within, ..<_>::default() },
+            "verdict.billed_within: such a drill judges only records, so remove the other targets"
+        );
+        ensure!(
+            billed_within.is_none() || load.has_only_carriers(),
             "verdict.billed_within: needs only calls between the drill's own carriers"
         );
         ensure!(

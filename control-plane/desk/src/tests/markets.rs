@@ -67,7 +67,7 @@ async fn a_message_offers_the_opt_out_by_key(site: Site) {
     let (_, gather) = document.split_once("</Enqueue><Gather").unwrap();
     assert!(gather.contains("555 0100</Say>") && gather.contains("die 9.</Say></Gather>"));
 
-    let path = gather.split_once(":8445").unwrap().1.split('"').next().unwrap();
+    let path = gather.split_once(":8445").unwrap().1.split(['#', '"']).next().unwrap();
     let press = async |key| {
         let fields = [("Direction", "outbound-api"), ("To", PHONE), ("Digits", key)];
         site.hook(path, &fields).await.text()

@@ -126,8 +126,9 @@ impl Writer {
     }
 
     fn enqueue(&self, entry: Entry) {
-        let Some(Err(TrySendError::Full(entry) | TrySendError::Disconnected(entry))) =
-            self.queue.as_ref().map(|queue| queue.try_send(entry))
+        let Some(queue) = &self.queue else { return };
+        let Err(TrySendError::Full(entry) | TrySendError::Disconnected(entry)) =
+            queue.try_send(entry)
         else {
             return;
         };

@@ -263,7 +263,6 @@ impl Config {
         let advertised = listen.as_ref().and_then(|_| found.ok(advertise(&file.overlay)));
         let export = export::Settings::read(file.admin.hep.as_deref(), file.admin.otlp.as_deref());
         let media = media_addresses("media", "address", &file.media.address);
-        let admin = socket_address("admin", "listen", &file.admin.listen);
         let outbox = crate::outbox::settings(&file.outbox, &file.pop.id);
         let read_sip = || sip_listen("sip", "listen", &file.sip.listen);
         let mut config = Self {
@@ -305,7 +304,7 @@ impl Config {
             control: found.ok(endpoints(file.control.endpoints)).unwrap_or_default(),
             tls: TlsFiles { ca: file.tls.ca, cert: file.tls.cert, key: file.tls.key },
             export: found.ok(export).unwrap_or_default(),
-            admin: found.ok(admin).unwrap_or(SocketAddr::new(LOOPBACK, 0)),
+            admin: found.ok(admin_address(&file.admin)).unwrap_or(SocketAddr::new(LOOPBACK, 0)),
             defences: found.ok(file.sickness.read()).unwrap_or_default(),
             stir: file.stir,
             reputation: file.reputation,
@@ -417,6 +416,10 @@ fn toml_error(text: &str, path: &Path, error: &toml::de::Error) -> ConfigError {
 fn bgp(file: &File) -> Result<Option<crate::bgp::Settings>, ConfigError> {
     let upstreams = file.overlay.listen.all().len();
     file.bgp.as_ref().map(|bgp| crate::bgp::settings(bgp, upstreams)).transpose()
+}
+
+fn admin_address(admin: &file::Admin) -> Result<SocketAddr, ConfigError> {
+    socket_address("admin", "listen", &admin.listen)
 }
 
 pub(crate) fn socket_address(

@@ -25,7 +25,7 @@ pub(crate) struct OutboxFile {
     /// Webhooks only. Set `application/cloudevents+json` for a receiver that uses a CloudEvents SDK. The body
     /// is the same. Default: `application/json`.
     content_type: Option<String>,
-    /// Any of [`call.billed`](/manual/cdrs/#billing) (one merged CDR for each answered call),
+    /// Any of [`call.billed`](/manual/cdrs/#billing) (one merged CDR for each call),
     /// `call.ended` (each POP's CDRs), `call.egress_ended` (`egress` CDRs),
     /// [`fraud.alarm`](/manual/fraud/), [app events](/manual/events/#app-events) and
     /// [ticket events](/manual/events/#ticket-events). Default: `["call.ended"]`.

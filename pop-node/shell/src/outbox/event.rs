@@ -15,7 +15,7 @@ use crate::clock::rfc3339;
 
 /// A billable record. After a failure, several POPs may have one for a call.
 pub const CALL_ENDED: &str = "call.ended";
-/// The merged record of an answered call, which only one POP sends.
+/// The merged record of a call, which only one POP sends.
 pub const CALL_BILLED: &str = "call.billed";
 /// The record of the POP where a call left, or tried to.
 pub const CALL_EGRESS_ENDED: &str = "call.egress_ended";
