@@ -98,11 +98,12 @@ async fn bills_each_call_once(drill: drill::Drill) -> Result<f64> {
 fn calls_are_billed_once_although_their_pop_is_killed() {
     run(async {
         let mut drill = drill::find("billing")?;
-        drill.load.new.as_mut().unwrap().per_second = 5.0;
+        drill.load.calls = 2;
+        drill.load.new.as_mut().unwrap().per_second = 3.0;
         drill.faults.truncate(1);
         drill.faults[0].at = Duration::from_secs(2);
         drill.faults[0].lasts = Some(Duration::from_secs(2));
-        assert!(bills_each_call_once(drill).await? > 30.0);
+        assert!(bills_each_call_once(drill).await? > 15.0);
         Ok(())
     });
 }

@@ -162,7 +162,7 @@ impl Call {
         hooks: &mut dyn TakeoverHooks,
         now: Instant,
     ) {
-        self.half.is_interrupted = self.is_moving() || self.is_orphan();
+        self.half.is_interrupted = self.is_moving() || self.is_orphan() || self.awaits_ack();
         let half = &mut self.half;
         if let Input::Sip(SipInput::Request { tx, flow, request }) = &input
             && flow.is_weaker_than(&half.leg.sip.flow)
@@ -264,6 +264,11 @@ impl Call {
             State::Released(released) => Some(released.until),
             State::Ending(_) | State::Over => None,
         }
+    }
+
+    /// Returns whether the caller has yet to confirm that it got the answer.
+    fn awaits_ack(&self) -> bool {
+        matches!(&self.state, State::Talking(it) if it.exchange.first_unacknowledged().is_some())
     }
 
     pub(crate) fn is_over(&self) -> bool {

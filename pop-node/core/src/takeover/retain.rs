@@ -1,5 +1,5 @@
 //! The calls that go on at a POP after it learns that it was fenced: those that began while it was cut off, those
-//! that only POPs on its side have guarded, and those that still ring and need no other POP. `provisional.rs` then asks
+//! that only POPs on its side have guarded, and those that still ring and are known to no other POP. `provisional.rs` then asks
 //! whether a standby has an answered one after all.
 
 use std::collections::BTreeSet;
@@ -8,6 +8,7 @@ use proto::id::{CallId, PopId};
 use proto::time::{Duration, Instant};
 
 use super::Takeover;
+use super::adopt::is_urgent;
 use crate::call::{Call, Name, Phase};
 use crate::resources::CallKey;
 
@@ -61,8 +62,19 @@ impl Takeover<'_> {
             retained.insert(call.half.key);
         }
         let ringing = self.calls.values().filter(|it| it.phase() == Phase::SettingUp);
-        retained.extend(ringing.filter(|it| it.half.peer().is_none()).map(|it| it.half.key));
+        let local = ringing.filter(|it| it.half.peer().is_none());
+        retained.extend(local.filter(|it| !self.may_be_refused(it)).map(|it| it.half.key));
         retained
+    }
+
+    /// Returns whether a standby may have sent the caller 503, after which an answer would be billed to nobody.
+    /// An emergency call goes on in any case.
+    fn may_be_refused(&self, call: &Call) -> bool {
+        let guard = &*self.guard;
+        let record = &call.half.record;
+        !is_urgent(record)
+            && guard.last_lease.is_some_and(|until| record.started < until)
+            && guard.unguarded_legs.standbys(call.half.key).any(|it| !guard.same_side.contains(it))
     }
 
     fn may_retain(&self, call: &Call) -> bool {

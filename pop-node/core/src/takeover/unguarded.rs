@@ -67,6 +67,10 @@ impl UnguardedLegs {
         self.batch_at = earlier(self.batch_at, Some(due.max(self.last_batch + BATCH_INTERVAL)));
     }
 
+    pub(super) fn standbys(&self, key: CallKey) -> impl Iterator<Item = &PopId> {
+        self.own.get(&key).into_iter().flat_map(BTreeMap::keys)
+    }
+
     pub(super) fn keys_at(&self, standby: &PopId) -> impl Iterator<Item = CallKey> {
         self.own.iter().filter(|(_, legs)| legs.contains_key(standby)).map(|(key, _)| *key)
     }

@@ -300,6 +300,15 @@ fn calls_of_two_pops_that_were_cut_off_together_go_on_when_they_return_one_after
 }
 
 #[test]
+fn a_paused_pop_does_not_connect_a_caller_whom_a_standby_has_refused() {
+    let mut world = after("alice calls +4930901820 pcmu; bob rings; wait 1s");
+    let refusal = play(&mut world, "dies fra1; lost fra1; wait 2s");
+    assert!(refusal.contains("alice: 503"), "{}", world.trace);
+    world.rejoin_fra1();
+    assert_eq!(world.pop(&fra1()).active_calls(), 0, "{}", world.trace);
+}
+
+#[test]
 fn a_call_that_rings_at_a_fenced_pop_goes_on_unless_its_callee_is_at_another() {
     for (call, is_refused) in [("+4930901820 pcmu; bob rings", false), ("+6561234567 pcmu", true)] {
         let world = after(&format!("mute fra1; alice calls {call}; lost fra1; retires fra1"));
