@@ -90,7 +90,10 @@ async fn check_desk(api: &Api) -> Result<()> {
     let contacts = api.get("/v1/contacts").await?;
     let text = contacts.to_string();
     ensure!(text.contains(CUSTOMER) && !text.contains(ERASED), "{text}");
-    let id = contacts["items"][0]["id"].as_str().context("no id")?;
+    // The events of a later call may arrive after a restore, and add its caller.
+    let mut items = contacts["items"].as_array().into_iter().flatten();
+    let customer = items.find(|contact| contact.to_string().contains(CUSTOMER));
+    let id = customer.and_then(|contact| contact["id"].as_str()).context("no id")?;
     let timeline = api.get(&format!("/v1/contacts/{id}/timeline")).await?;
     expect(&timeline.to_string(), &["Where is my parcel?"])
 }
