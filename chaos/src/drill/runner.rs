@@ -452,8 +452,14 @@ impl<'a> Runner<'a> {
         self.operator = open;
         for task in done {
             let wait = tokio::time::timeout(Duration::from_secs(5), task).await;
-            let output =
-                wait.context("the meshctl command timed out")?.context("its task failed")??;
+            let done = wait.context("the meshctl command timed out")?.context("its task failed")?;
+            let output = match done {
+                // A drill of billing may kill a POP while it is drained.
+                Err(why) if self.billing.is_some() && why.to_string().contains("was fenced") => {
+                    why.to_string()
+                }
+                done => done?,
+            };
             let output = output.trim().lines().next_back().unwrap_or_default().to_owned();
             self.notes.add("meshctl", if output.is_empty() { "done".into() } else { output });
         }

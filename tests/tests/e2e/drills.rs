@@ -83,6 +83,7 @@ fn a_killed_pop_costs_no_call() {
 /// Returns the number of answered calls.
 async fn bills_each_call_once(drill: drill::Drill) -> Result<f64> {
     let outcome = drill::perform(drill, &Settings::once()?, &mut Screen::stdout()).await?;
+    outcome.rows.iter().for_each(|row| println!("measured: {}: {}", row.name, row.figure()));
     let flaws = Vec::from_iter(outcome.runs.iter().flat_map(|run| &run.flaws));
     assert!(flaws.is_empty(), "{flaws:#?}");
     assert_holds(&outcome);

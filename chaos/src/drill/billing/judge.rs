@@ -13,7 +13,7 @@ pub(super) const EVENTS: &str = "calls that the webhook bills wrongly, twice or 
 const ANSWERED: &str = "calls that the carriers saw answered";
 const ESTIMATED: &str = "of those, calls with an estimated end";
 
-/// A second costs 0.001.
+/// A second costs 0.001, and an answered call at least that.
 pub(super) const RATE_DECK: &str = "prefix,price,currency,increment\n49,0.06,EUR,1/1\n";
 const PRICE_PER_SECOND: f64 = 0.001;
 
@@ -36,7 +36,8 @@ fn is_estimated(record: &Value) -> bool {
 }
 
 fn has_right_price(record: &Value) -> bool {
-    let due = talk_seconds(record).map_or(0.0, |seconds| seconds.ceil() * PRICE_PER_SECOND);
+    let due =
+        talk_seconds(record).map_or(0.0, |seconds| seconds.ceil().max(1.0) * PRICE_PER_SECOND);
     let amount = text(record, "/price/amount").parse().unwrap_or(0.0);
     f64::abs(amount - due) < PRICE_PER_SECOND / 2.0
 }

@@ -389,7 +389,8 @@ impl Turn<'_> {
     pub(super) fn billed_until(&self) -> Instant {
         let answered = self.half.record.answered.unwrap_or(self.now);
         let paused = self.resources.records.interruptions.find_long_pause(self.now);
-        self.now.before(self.half.unbilled).min(paused.unwrap_or(self.now)).max(answered)
+        let until = paused.filter(|began| answered <= *began).unwrap_or(self.now);
+        self.now.before(self.half.unbilled).min(until).max(answered)
     }
 
     /// The call is over for its users: closes the leg, hands in the record.

@@ -180,6 +180,9 @@ fn a_long_pause_of_its_pop_is_not_billed_to_a_call_that_ended_in_it() {
     world.pop(&fra1()).handle_pause(paused, now);
     play(&mut world, "alice hangs up; wait 1s");
     assert_eq!((world.cdrs[0].ended, world.cdrs[0].details.is_end_estimated), (paused, true));
+
+    play(&mut world, &format!("bob oks; {ANSWER}; wait 2s; alice hangs up; wait 1s"));
+    assert_eq!(world.cdrs[1].ended.since(world.cdrs[1].answered.unwrap()).as_secs(), 2);
 }
 
 #[test]
