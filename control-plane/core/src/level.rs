@@ -1,6 +1,8 @@
 //! Feature levels keep a command out of the log until every member can apply it.
 
-use proto::control::{App, MemberChange, MenuStep, ObjectKey, TrunkProfile};
+use prost::Message as _;
+use proto::calendar::System;
+use proto::control::{AnyObject, App, Centre, MemberChange, MenuStep, ObjectKey, TrunkProfile};
 use proto::profile::tls::NO_CERTIFICATE;
 use proto::raft::command::Kind;
 
@@ -24,7 +26,8 @@ use crate::{config, object};
 /// Level 11 adds `failover.reinvite` and the results of failover tests, the `web_url` and `site` of POPs, the automatic
 /// promotion of learners, and revoked login tokens. At that level a centre cannot name another tenant's trunk,
 /// objects leave their sets, and a menu's prompt may have both `say` and `play`.
-/// Level 12 adds failover proofs, notification settings, pairs of POPs, claims on CDRs, the trunk options of `has_level_12_options`, and the `grace_minutes` of caps.
+/// Level 12 adds failover proofs, notification settings, pairs of POPs, claims on CDRs, the trunk options of `has_level_12_options`,
+/// holidays with a name or a Chinese date, and the `grace_minutes` of caps.
 pub const LEVELS: (u32, u32) = (1, 12);
 
 /// The level that adds the `partner` of POPs.
@@ -148,6 +151,16 @@ fn has_level_10_fields(app: &App) -> bool {
         || menus.any(|menu| !menu.lookup.is_empty() || menu.steps.iter().any(uses_centre))
 }
 
+fn has_level_12_holidays(object: &AnyObject) -> bool {
+    let is_centre =
+        object.key.as_ref().is_some_and(|key| key.collection == proto::centre::COLLECTION);
+    is_centre
+        && Centre::decode(object.body.as_slice()).is_ok_and(|centre| {
+            let mut holidays = centre.calendars.values().flat_map(|calendar| &calendar.except);
+            holidays.any(|it| !it.name.is_empty() || System::of(&it.days) == System::Chinese)
+        })
+}
+
 fn has_spoken_fallback(app: &App) -> bool {
     let steps = app.menu.iter().flat_map(|menu| &menu.steps);
     let mut prompts = steps.flat_map(|step| &step.prompts);
@@ -266,6 +279,7 @@ fn fields_level(kind: &Kind) -> u32 {
         Kind::RecordFailoverTest(test) if test.inbound || !test.fingerprint.is_empty() => {
             FAILOVER_PROOFS
         }
+        Kind::PutObject(put) if has_level_12_holidays(put) => 12,
         Kind::PutObject(put) => level_of_kind(&put.key),
         Kind::DeleteObject(delete) => level_of_kind(&delete.key),
         Kind::ChangeMembers(all) if all.changes.iter().any(asks_for_promotion) => AUTO_PROMOTE,
@@ -306,8 +320,8 @@ fn fields_level(kind: &Kind) -> u32 {
 mod tests {
     use std::collections::BTreeMap;
 
-    use prost::Message;
     use prost::encoding::{WireType, encode_key};
+    use proto::control::{Calendar, CalendarException};
     use proto::raft::Command;
 
     use super::*;
@@ -341,6 +355,22 @@ mod tests {
         (11, "RecordFailoverTest RevokeUser"),
         (12, "ClaimCdrs"),
     ];
+
+    #[test]
+    fn a_holiday_with_a_name_or_a_chinese_date_needs_level_12() {
+        let level = |days: &str, name: &str| {
+            let holiday =
+                CalendarException { days: days.into(), name: name.into(), ..<_>::default() };
+            let calendar = Calendar { except: vec![holiday], ..Calendar::default() };
+            let centre =
+                Centre { calendars: [("main".into(), calendar)].into(), ..Centre::default() };
+            level_of(&Kind::PutObject(proto::centre::to_any(&centre)))
+        };
+        assert_eq!(
+            [level("12-25", ""), level("12-25", "圣诞节"), level("chinese 08-15", "")],
+            [10, 12, 12]
+        );
+    }
 
     /// Decodes the command with this protobuf field number and no content, if the schema has one.
     fn empty_command(tag: u32) -> Option<Kind> {

@@ -372,7 +372,11 @@ fn centre() -> [Kind; 3] {
     let calendar = c::Calendar {
         time_zone: "Asia/Riyadh".into(),
         hours: "sun-thu 9-18".into(),
-        except: vec![c::CalendarException { days: "hijri 09-01".into(), hours: "10-15".into() }],
+        except: vec![c::CalendarException {
+            days: "hijri 09-01".into(),
+            hours: "10-15".into(),
+            ..<_>::default()
+        }],
         hijri_starts: [("1448-09".into(), "2027-02-09".into())].into(),
     };
     let skills = [(name(), 4), ("lang.ar".into(), 1)].into();

@@ -1,13 +1,15 @@
-//! Opening hours with holidays, by the Gregorian and the Hijri calendar (Umm al-Qura).
+//! Opening hours with holidays, by the Gregorian, the Hijri (Umm al-Qura) and the Chinese calendar.
 //!
 //! A Hijri day runs from midnight to midnight here, as in civil use. Hours past midnight belong to the day
 //! on which they begin.
 
-use icu_calendar::cal::Hijri;
+use std::cell::LazyCell;
+
+use icu_calendar::cal::{ChineseTraditional, Hijri};
 use jiff::Timestamp;
 use jiff::civil::Date;
 
-use super::{Day, Exception, HijriMonth, ParsedCalendar};
+use super::{Day, Exception, HijriMonth, ParsedCalendar, System};
 use crate::hours::Week;
 
 impl ParsedCalendar {
@@ -22,16 +24,17 @@ impl ParsedCalendar {
     /// Returns `None` if the day is closed.
     fn hours_of(&self, date: Date) -> Option<&Week> {
         let Self { hours, exceptions, .. } = self;
-        let has_hijri = exceptions.iter().any(|exception| exception.days.is_hijri);
-        let hijri = has_hijri.then(|| self.to_hijri(date)).flatten();
+        let hijri = LazyCell::new(|| self.to_hijri(date));
+        let chinese = LazyCell::new(|| to_chinese(date));
         let gregorian = Day {
             year: Some(date.year()),
             month: date.month().cast_unsigned(),
             day: date.day().cast_unsigned(),
         };
-        let matching = exceptions.iter().find(|Exception { days, .. }| {
-            let day = if days.is_hijri { hijri } else { Some(gregorian) };
-            day.is_some_and(|day| days.contain(day))
+        let matching = exceptions.iter().find(|Exception { days, .. }| match days.system {
+            System::Gregorian => days.contain(gregorian),
+            System::Hijri => hijri.is_some_and(|day| days.contain(day)),
+            System::Chinese => chinese.iter().flatten().any(|day| days.contain(*day)),
         });
         matching.map_or(Some(hours), |exception| exception.hours.as_ref())
     }
@@ -55,6 +58,21 @@ impl ParsedCalendar {
     }
 }
 
+/// Returns the two dates that a day answers to. The last day of a month of 29 days is also its 30th, so that
+/// "12-30" is New Year's Eve in every year. A leap month has no holidays, so its days follow the 30th of the
+/// month that it repeats.
+fn to_chinese(date: Date) -> Option<[Day; 2]> {
+    let date = icu_calendar::Date::from_rata_die(to_icu(date)?, ChineseTraditional::new());
+    let year = Some(date.year().era_year_or_related_iso().try_into().ok()?);
+    let month = date.month().to_input();
+    let days = match date.day_of_month().0 {
+        _ if month.is_leap() => [31, 31],
+        day if day == date.days_in_month() => [day, 30],
+        day => [day, day],
+    };
+    Some(days.map(|day| Day { year, month: month.number(), day }))
+}
+
 fn to_icu(date: Date) -> Option<icu_calendar::types::RataDie> {
     let month = date.month().cast_unsigned();
     let iso =
@@ -75,9 +93,11 @@ mod tests {
         except: &[(&str, &str)],
         starts: &[(&str, &str)],
     ) -> ParsedCalendar {
-        let except = except
-            .iter()
-            .map(|&(days, hours)| CalendarException { days: days.into(), hours: hours.into() });
+        let except = except.iter().map(|&(days, hours)| CalendarException {
+            days: days.into(),
+            hours: hours.into(),
+            ..<_>::default()
+        });
         let calendar = crate::control::Calendar {
             time_zone: zone.into(),
             hours: hours.into(),
@@ -172,6 +192,24 @@ mod tests {
                 assert_eq!(corrected.to_hijri(start), Some(hijri));
                 assert_ne!(corrected.to_hijri(start - 1.day()).unwrap().month, hijri.month);
             }
+        }
+    }
+
+    /// By the Python package lunardate, the Spring Festival is on 6 February 2027, after a month of 29 days, and
+    /// on 10 February 2024, after one of 30. The fifth month of 2028 is followed by a leap month from 23 June to 21 July.
+    #[test]
+    fn chinese_holidays_follow_the_lunar_calendar() {
+        for (days, from, expected) in [
+            ("chinese 12-30..01-03", "2027-01-20", "closes 02-05 00:00, opens 02-09 00:00"),
+            ("chinese 12-30..01-03", "2024-01-20", "closes 02-09 00:00, opens 02-13 00:00"),
+            ("chinese 12-29", "2027-01-20", "closes 02-05 00:00, opens 02-06 00:00"),
+            ("chinese 08-15", "2027-08-01", "closes 09-15 00:00, opens 09-16 00:00"),
+            ("chinese 2028-08-15", "2027-08-01", ""),
+            ("chinese 05-05", "2028-05-01", "closes 05-28 00:00, opens 05-29 00:00"),
+            ("chinese 05-30..06-01", "2028-05-01", "closes 06-22 00:00, opens 07-23 00:00"),
+        ] {
+            let calendar = calendar("UTC", "", &[(days, "")], &[]);
+            assert_eq!(changes(&calendar, from, 90), expected, "{days} from {from}");
         }
     }
 

@@ -34,7 +34,15 @@ pub struct Exception {
     pub hours: Option<Week>,
 }
 
-/// A day of either calendar.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum System {
+    Gregorian,
+    Hijri,
+    /// Its years have the number of the Gregorian year in which they begin.
+    Chinese,
+}
+
+/// A day of any calendar system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Day {
     /// `None`: every year.
@@ -46,7 +54,7 @@ pub struct Day {
 /// An inclusive range. One without years may wrap around the new year.
 #[derive(Debug, Clone, Copy)]
 pub struct Days {
-    pub is_hijri: bool,
+    pub system: System,
     first: Day,
     last: Day,
 }
@@ -73,7 +81,7 @@ impl ParsedCalendar {
 
 impl Exception {
     fn parse(exception: &CalendarException) -> Result<Self, Violation> {
-        let CalendarException { days, hours } = exception;
+        let CalendarException { days, hours, .. } = exception;
         let days = Days::parse(days).map_err(|why| {
             Violation::new("days", format!("{days:?} {why}"))
                 .because("BAD_DATE")
@@ -83,32 +91,61 @@ impl Exception {
     }
 }
 
+impl System {
+    /// Returns the system that a text of days names.
+    pub fn of(days: &str) -> Self {
+        let lower = days.trim().to_ascii_lowercase();
+        let named =
+            [Self::Hijri, Self::Chinese].into_iter().find(|it| lower.starts_with(it.prefix()));
+        named.unwrap_or(Self::Gregorian)
+    }
+
+    fn prefix(self) -> &'static str {
+        match self {
+            Self::Gregorian => "",
+            Self::Hijri => "hijri",
+            Self::Chinese => "chinese",
+        }
+    }
+
+    fn syntax_error(self) -> &'static str {
+        match self {
+            Self::Gregorian => {
+                "is no date: write \"2027-03-26\", \"12-25\", \"12-24..01-01\", \"hijri 09-01\" or \
+                 \"chinese 08-15\", with the month before the day"
+            }
+            Self::Hijri => {
+                "is no Hijri date: write \"hijri 09-01\", \"hijri 1448-09-01\" or \"hijri \
+                 09-01..09-30\", with the month before the day"
+            }
+            Self::Chinese => {
+                "is no date of the Chinese calendar: write \"chinese 08-15\" or \"chinese \
+                 12-30..01-03\", with the month before the day"
+            }
+        }
+    }
+}
+
 impl Days {
     fn parse(text: &str) -> Result<Self, &'static str> {
         let lower = text.trim().to_ascii_lowercase();
-        let is_hijri = lower.starts_with("hijri");
+        let system = System::of(text);
         let parse_day = |text: &str| {
             let text = text.trim();
-            Day::parse(text.strip_prefix("hijri").filter(|_| is_hijri).unwrap_or(text), is_hijri)
+            Day::parse(text.strip_prefix(system.prefix()).unwrap_or(text), system)
         };
         let (first, last) = lower.split_once("..").unwrap_or((&lower, &lower));
-        let (first, last) = parse_day(first).zip(parse_day(last)).ok_or(if is_hijri {
-            "is no Hijri date: write \"hijri 09-01\", \"hijri 1448-09-01\" or \"hijri \
-             09-01..09-30\", with the month before the day"
-        } else {
-            "is no date: write \"2027-03-26\", \"12-25\", \"12-24..01-01\" or \"hijri 09-01\", \
-             with the month before the day"
-        })?;
+        let (first, last) = parse_day(first).zip(parse_day(last)).ok_or(system.syntax_error())?;
         if first.year.is_some() != last.year.is_some() {
             return Err("has a year at only one end: give it at both or neither");
         }
         if first.year.is_some() && first > last {
             return Err("ends before it begins: put the earlier day first");
         }
-        Ok(Self { is_hijri, first, last })
+        Ok(Self { system, first, last })
     }
 
-    /// Takes a day of the calendar that `is_hijri` names.
+    /// Takes a day of its own calendar system.
     pub fn contain(&self, day: Day) -> bool {
         let day = Day { year: self.first.year.and(day.year), ..day };
         if self.first <= self.last {
@@ -120,18 +157,18 @@ impl Days {
 }
 
 impl Day {
-    fn parse(text: &str, is_hijri: bool) -> Option<Self> {
+    fn parse(text: &str, system: System) -> Option<Self> {
         let mut parts = text.trim().rsplitn(3, '-');
         let day: u8 = parts.next()?.parse().ok()?;
         let month: u8 = parts.next()?.parse().ok()?;
         let year: Option<i16> = parts.next().map(str::parse).transpose().ok()?;
-        let exists = if is_hijri {
-            (1..=12).contains(&month) && (1..=30).contains(&day)
-        } else {
+        let exists = if system == System::Gregorian {
             // A leap year has every day that can recur.
             Date::new(year.unwrap_or(2000), month.cast_signed(), day.cast_signed()).is_ok()
+        } else {
+            (1..=12).contains(&month) && (1..=30).contains(&day)
         };
-        let years = if is_hijri { HIJRI_YEARS } else { GREGORIAN_YEARS };
+        let years = if system == System::Hijri { HIJRI_YEARS } else { GREGORIAN_YEARS };
         (exists && year.is_none_or(|year| years.contains(&year))).then_some(Self {
             year,
             month,
@@ -152,7 +189,9 @@ impl HijriMonth {
 }
 
 fn parse_start(name: &str, start: &str) -> Result<(HijriMonth, Date), Violation> {
-    let Some(Day { year: Some(year), month, .. }) = Day::parse(&format!("{name}-01"), true) else {
+    let Some(Day { year: Some(year), month, .. }) =
+        Day::parse(&format!("{name}-01"), System::Hijri)
+    else {
         return Err(Violation::new(
             "hijri_starts",
             format!("has {name:?}: write a Hijri month like \"1448-09\""),
@@ -194,7 +233,7 @@ mod tests {
     fn calendar(days: &str, month: &str, start: &str) -> Calendar {
         Calendar {
             time_zone: "UTC".into(),
-            except: vec![CalendarException { days: days.into(), hours: String::new() }],
+            except: vec![CalendarException { days: days.into(), ..<_>::default() }],
             hijri_starts: [(month.into(), start.into())].into(),
             ..Calendar::default()
         }
@@ -203,7 +242,9 @@ mod tests {
     #[test]
     fn days_that_do_not_exist_are_refused() {
         let parse = |days| ParsedCalendar::parse(&calendar(days, "1448-09", "2027-02-09"));
-        for days in ["02-29", "12-24 .. 01-01", "Hijri 12-30", "hijri 9-1..hijri 9-30"] {
+        for days in
+            ["02-29", "12-24 .. 01-01", "Hijri 12-30", "hijri 9-1..hijri 9-30", "Chinese 2-30"]
+        {
             parse(days).unwrap();
         }
         for (days, words) in [
@@ -216,6 +257,8 @@ mod tests {
             ("hijri 09-31", "is no Hijri date"),
             ("hijri 13-01", "is no Hijri date"),
             ("hijri 2027-09-01", "is no Hijri date"),
+            ("chinese 01-31", "is no date of the Chinese calendar"),
+            ("chinese 01-01..hijri 01-02", "is no date of the Chinese calendar"),
             ("2027-12-24..12-26", "at both or neither"),
             ("2027-12-24..2027-01-01", "ends before it begins"),
         ] {
@@ -244,7 +287,7 @@ mod tests {
     proptest! {
         #[test]
         fn no_text_panics(
-            days in "(hijri )?([0-9]{1,5}-){1,2}[0-9]{1,3}(\\.\\.[0-9é -]{0,11})?",
+            days in "(hijri |chinese )?([0-9]{1,5}-){1,2}[0-9]{1,3}(\\.\\.[0-9é -]{0,11})?",
             month in "1[0-9]{3}-[0-9]{1,2}",
             start in "[0-9]{4}-0[0-9]-[0-3][0-9]",
         ) {

@@ -19,6 +19,7 @@ const STEP_SKILLS_MAX: usize = 32;
 const EXCEPTIONS_MAX: usize = 400;
 const CORRECTIONS_MAX: usize = 120;
 const HOURS_BYTES_MAX: usize = 256;
+const HOLIDAY_BYTES_MAX: usize = 128;
 const HOUR_S: u32 = 3_600;
 /// E-mails may wait this long.
 const WEEK_S: u32 = 7 * 24 * HOUR_S;
@@ -136,6 +137,7 @@ fn check_calendar(calendar: &Calendar) -> Check {
     text("hours", &calendar.hours, HOURS_BYTES_MAX)?;
     for (index, exception) in calendar.except.iter().enumerate() {
         text(&format!("except[{index}].hours"), &exception.hours, HOURS_BYTES_MAX)?;
+        text(&format!("except[{index}].name"), &exception.name, HOLIDAY_BYTES_MAX)?;
     }
     ParsedCalendar::parse(calendar).map(drop)
 }
@@ -234,7 +236,7 @@ mod tests {
         let queue = Queue { steps: vec![step(0), step(20), step(20)], ..Queue::default() };
         let calendar = Calendar {
             time_zone: "Asia/Riyadh".into(),
-            except: vec![CalendarException { days: "09-23".into(), hours: String::new() }],
+            except: vec![CalendarException { days: "09-23".into(), ..<_>::default() }],
             ..Calendar::default()
         };
         Centre {

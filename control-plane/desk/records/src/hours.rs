@@ -79,8 +79,11 @@ impl BusinessHours {
     fn parse(settings: CalendarSettings) -> Self {
         let CalendarSettings { time_zone, hours, except, hijri_starts } = settings;
         let except = except.into_iter();
-        let except =
-            except.map(|ExceptionSettings { days, hours }| CalendarException { days, hours });
+        let except = except.map(|ExceptionSettings { days, hours }| CalendarException {
+            days,
+            hours,
+            ..<_>::default()
+        });
         let calendar = Calendar {
             time_zone,
             hours,

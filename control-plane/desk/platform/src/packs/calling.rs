@@ -52,9 +52,11 @@ impl CallingHours {
                 format!("{night:?} go past midnight: use the 24-hour clock, as in \"9-17\""),
             ));
         }
-        let except = except
-            .iter()
-            .map(|it| CalendarException { days: it.days.clone(), hours: it.hours.clone() });
+        let except = except.iter().map(|it| CalendarException {
+            days: it.days.clone(),
+            hours: it.hours.clone(),
+            ..<_>::default()
+        });
         let calendar = Calendar {
             time_zone: "UTC".to_owned(),
             hours: hours.to_owned(),
