@@ -20,6 +20,9 @@ const FORMATS: [&str; 7] = [
     "0%",
 ];
 
+const PARTLY_STRUCK: &str =
+    "<r><t>+493023125000</t></r><r><rPr><strike/></rPr><t>+493023125001</t></r>";
+
 #[derive(Parser)]
 struct Flags {
     #[command(flatten)]
@@ -53,7 +56,10 @@ fn workbook_with_formats(codes: &[&str], settings: &str, sheets: &[&str]) -> Vec
         ("xl/_rels/workbook.xml.rels".into(), format!("<Relationships>{paths}</Relationships>")),
         (
             "xl/sharedStrings.xml".into(),
-            format!("<sst><si><t>{}</t></si></sst>", "x".repeat(30_000)),
+            format!(
+                "<sst><si><t>{}</t></si><si>{PARTLY_STRUCK}</si><si/></sst>",
+                "x".repeat(30_000)
+            ),
         ),
         (
             "xl/styles.xml".into(),
@@ -181,6 +187,23 @@ fn what_cannot_be_trusted_or_is_too_large_is_refused() {
         assert!(found.contains(message), "{message}: {found:.200}");
     }
     assert!(text(b"PK\x03\x04 cut short", "").contains("not a valid .xlsx"));
+}
+
+#[test]
+fn a_cell_that_is_partly_struck_through_is_refused_unless_it_is_skipped() {
+    let inline = |runs: &str| format!("<c t='inlineStr'><is>{runs}</is></c>");
+    let shared = "<c r='D2' t='s'><v>1</v></c>";
+    for (cell, name) in [(inline(PARTLY_STRUCK), "B2"), (shared.into(), "D2")] {
+        let sheet = sheet(&["a", &format!("b|{cell}")]);
+        let found = text(&workbook("", &[&sheet]), "");
+        assert!(found.contains(&format!("cell {name} is partly struck through")), "{found}");
+        let hidden = sheet.replace("</row><row>", "</row><row hidden='1'>");
+        assert_eq!(text(&workbook("", &[&hidden]), "--hidden skip"), "a\n\n");
+    }
+    let unstruck = inline(
+        "<r><rPr><strike val='0'/></rPr><t>a</t></r><r><rPr><strike/></rPr><t> </t></r><r><t>b</t></r>",
+    );
+    assert_eq!(text(&workbook("", &[&sheet(&[&unstruck, "1@0"])]), ""), "ab\n1\n");
 }
 
 #[test]

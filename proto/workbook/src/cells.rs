@@ -2,13 +2,13 @@
 
 use calamine::{DataRef, ExcelDateTime, Style};
 
-use super::Position;
+use super::{LINE_BREAK, Position};
 
 /// The serial number of 10000-01-01.
 const DAYS_MAX: f64 = 2_958_466.0;
 
-/// Returns one line without tabs.
-pub(super) fn text(value: &DataRef<'_>, style: Option<&Style>) -> String {
+/// Returns one line, which has tabs only if it keeps its line breaks.
+pub(super) fn text(value: &DataRef<'_>, style: Option<&Style>, keeps_line_breaks: bool) -> String {
     let format = style.and_then(|style| style.number_format.as_ref());
     let format = format.map_or("", |format| format.format_code.as_str());
     let text = match value {
@@ -23,6 +23,9 @@ pub(super) fn text(value: &DataRef<'_>, style: Option<&Style>) -> String {
             text.clone()
         }
     };
+    if keeps_line_breaks {
+        return text.trim().replace("\r\n", "\n").replace(['\r', '\n'], LINE_BREAK);
+    }
     let mut line = String::new();
     for part in text.split(['\n', '\r', '\t']).map(str::trim).filter(|part| !part.is_empty()) {
         // A space would join two prefixes into one.

@@ -1,5 +1,6 @@
-//! What calamine does not report about a sheet: hidden rows and columns, and formulas whose results
-//! are missing or out of date. Merged cells are collected in the same pass (ECMA-376 part 1, §18.3).
+//! What calamine does not report about a sheet: hidden rows and columns, struck parts of a cell's text,
+//! and formulas whose results are missing or out of date. Merged cells are collected in the same pass
+//! (ECMA-376 part 1, §18.3 and §18.4).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufReader;
@@ -16,15 +17,56 @@ pub(super) struct Layout {
     hidden_columns: BTreeSet<u32>,
     /// The first cell of each merged range, and its last row.
     pub(super) merged: BTreeMap<Position, u32>,
+    pub(super) partly_struck: BTreeSet<Position>,
 }
 
 /// The cell that is being read.
 #[derive(Default)]
 struct Cell {
     is_text: bool,
+    is_shared_string: bool,
     has_formula: bool,
     in_value: bool,
     has_value: bool,
+}
+
+/// Follows the runs of rich text.
+#[derive(Default)]
+struct Runs {
+    is_struck: bool,
+}
+
+impl Runs {
+    /// Returns whether the event is text of a run that is struck through.
+    fn is_struck_text(&mut self, event: &Event<'_>) -> bool {
+        match event {
+            Event::Start(tag) if tag.local_name().as_ref() == b"strike" => {
+                self.is_struck = attribute(tag, "val").is_none() || is_true(tag, "val");
+            }
+            Event::End(tag) if tag.local_name().as_ref() == b"r" => self.is_struck = false,
+            Event::Text(_) | Event::CData(_) | Event::GeneralRef(_) => return self.is_struck,
+            _ => {}
+        }
+        false
+    }
+}
+
+/// Returns the indexes of the shared strings that have struck text.
+fn find_struck_strings(archive: &mut Archive<'_>) -> Result<BTreeSet<usize>> {
+    let mut struck = BTreeSet::new();
+    let mut names = archive.file_names().flatten().map(|name| name.to_string());
+    let path = names.find(|name| name.eq_ignore_ascii_case("xl/sharedStrings.xml"));
+    drop(names);
+    let Some(path) = path else { return Ok(struck) };
+    let mut runs = Runs::default();
+    let mut index = 0;
+    scan(archive, &path, |event| {
+        struck.extend(runs.is_struck_text(event).then_some(index));
+        index +=
+            usize::from(matches!(event, Event::End(tag) if tag.local_name().as_ref() == b"si"));
+        Ok(())
+    })?;
+    Ok(struck)
 }
 
 impl Layout {
@@ -34,12 +76,19 @@ impl Layout {
         let mut row = 0;
         let mut next_column = 0;
         let mut cell = Cell::default();
+        let struck_strings = find_struck_strings(archive)?;
+        let mut runs = Runs::default();
+        // A cell without a reference follows the one before it.
+        let mut next_cell: Position = (0, 0);
+        let mut at = next_cell;
         scan(archive, &path, |event| {
+            layout.partly_struck.extend(runs.is_struck_text(event).then_some(at));
             match event {
                 Event::Start(tag) => match tag.local_name().as_ref() {
                     b"row" => {
                         row = number(tag, "r").unwrap_or(row + 1);
                         ensure!((1..=ROWS_MAX).contains(&row), NO_WORKBOOK);
+                        next_cell = (row - 1, 0);
                         if is_hidden(tag, "ht") {
                             layout.hidden_rows.insert(row - 1);
                         }
@@ -56,13 +105,23 @@ impl Layout {
                         layout.merged.extend(ends.next().zip(ends.next().map(|(last, _)| last)));
                     }
                     b"c" => {
-                        let is_text = attribute(tag, "t").as_deref() == Some("str");
-                        cell = Cell { is_text, ..Cell::default() };
+                        let named = attribute(tag, "r").and_then(|name| cells::position(&name));
+                        at = named.unwrap_or(next_cell);
+                        next_cell = (at.0, at.1.saturating_add(1));
+                        let kind = attribute(tag, "t").unwrap_or_default();
+                        let [is_text, is_shared_string] = ["str", "s"].map(|it| it == kind);
+                        cell = Cell { is_text, is_shared_string, ..Cell::default() };
                     }
                     b"f" => cell.has_formula = true,
                     b"v" | b"is" => cell.in_value = true,
                     _ => {}
                 },
+                Event::Text(text) if cell.is_shared_string && cell.in_value => {
+                    cell.has_value = true;
+                    if text.decode()?.parse().is_ok_and(|it| struck_strings.contains(&it)) {
+                        layout.partly_struck.insert(at);
+                    }
+                }
                 Event::Text(_) | Event::GeneralRef(_) => cell.has_value |= cell.in_value,
                 Event::End(tag) if tag.local_name().as_ref() == b"c" && cell.has_formula => {
                     ensure!(

@@ -17,6 +17,8 @@ use zip::ZipArchive;
 
 use self::layout::Layout;
 
+/// Stands for a line break within a cell, so that line N remains row N.
+pub const LINE_BREAK: &str = "\u{2028}";
 /// A cell holds 32,767 characters at most.
 const CELL_BYTES_MAX: usize = 1 << 17;
 /// The size of a sheet in Excel.
@@ -41,6 +43,9 @@ pub struct SheetOptions {
     /// What to do with the hidden rows and columns of an .xlsx workbook
     #[arg(long, value_enum)]
     pub hidden: Option<Hidden>,
+    /// Whether a line break in a cell becomes [`LINE_BREAK`] instead of a space.
+    #[arg(skip)]
+    pub keeps_line_breaks: bool,
 }
 
 #[derive(ValueEnum, Clone, Copy, PartialEq)]
@@ -74,7 +79,7 @@ pub fn read(bytes: &[u8], limit: Limit, options: &SheetOptions) -> Result<String
     let mut workbook = Xlsx::new(Cursor::new(bytes)).context(NO_WORKBOOK)?;
     let name = choose_sheet(&mut workbook, options.sheet.as_deref(), limit)?;
     Layout::of(&mut archive, &name)
-        .and_then(|layout| to_text(&mut workbook, &name, &layout, limit, options.hidden))
+        .and_then(|layout| to_text(&mut workbook, &name, &layout, limit, options))
         .with_context(|| format!("sheet {name:?}"))
 }
 
@@ -114,7 +119,7 @@ fn choose_sheet(workbook: &mut Workbook<'_>, wanted: Option<&str>, limit: Limit)
         let mut reader = workbook.worksheet_cells_reader(&name).context(NO_WORKBOOK)?;
         while let Some(cell) = reader.next_cell().context(NO_WORKBOOK)? {
             repeated.add_cell(cell.get_value())?;
-            if !cells::text(cell.get_value(), None).is_empty() {
+            if !cells::text(cell.get_value(), None, false).is_empty() {
                 filled.push(name);
                 break;
             }
@@ -132,8 +137,9 @@ fn to_text(
     name: &str,
     layout: &Layout,
     limit: Limit,
-    hidden: Option<Hidden>,
+    options: &SheetOptions,
 ) -> Result<String> {
+    let SheetOptions { hidden, keeps_line_breaks, .. } = *options;
     let mut reader = workbook.worksheet_cells_reader(name).context(NO_WORKBOOK)?;
     let mut text = Text { limit, text: String::new(), end: (0, 0), line_start: 0 };
     let skips = |at| hidden == Some(Hidden::Skip) && layout.is_hidden(at);
@@ -146,7 +152,7 @@ fn to_text(
         previous = Some(at);
         repeated.add_cell(cell.get_value())?;
         let style = reader.styles().get(style);
-        let value = cells::text(cell.get_value(), style);
+        let value = cells::text(cell.get_value(), style, keeps_line_breaks);
         ensure!(value.len() <= CELL_BYTES_MAX, NO_WORKBOOK);
         // A merged cell may cover cells that still hold their old values.
         if value.is_empty() || merged.get(&column).is_some_and(|(last, _)| row <= *last) {
@@ -172,6 +178,11 @@ fn to_text(
         ensure!(
             !style.and_then(|style| style.font.as_ref()).is_some_and(|font| font.strikethrough),
             "cell {} is struck through: delete its row, or remove that formatting",
+            cells::name(at)
+        );
+        ensure!(
+            !layout.partly_struck.contains(&at),
+            "cell {} is partly struck through: delete that text, or remove that formatting",
             cells::name(at)
         );
         text.push(column, &value)?;
@@ -220,7 +231,7 @@ impl Text {
 
     fn push(&mut self, column: u32, value: &str) -> Result<()> {
         self.move_to((self.end.0, column))?;
-        if value.contains('"') {
+        if value.contains(['"', '\t']) {
             self.text += &format!("\"{}\"", value.replace('"', "\"\""));
         } else {
             self.text += value;

@@ -26,6 +26,9 @@ on_both!(
     a_mobile_or_an_address_is_one_person,
     a_row_with_only_numbers_of_others_is_skipped,
     rows_and_cells_have_limits,
+    a_quoted_cell_may_have_lines_with_delimiters,
+    a_list_without_headings_may_have_further_columns,
+    the_lines_of_a_workbooks_cell_are_its_values,
 );
 
 const MOBILE: &str = "+4915112345678";
@@ -45,11 +48,11 @@ impl Site {
         self.api.send_bytes(&line, file.into()).await.ok()
     }
 
-    async fn upload_list(&self, options: &str, file: impl Into<Vec<u8>>) -> Reply {
+    pub(super) async fn upload_list(&self, options: &str, file: impl Into<Vec<u8>>) -> Reply {
         self.api.send_bytes(&format!("PUT /v1/do-not-call-lists/own?{options}"), file.into()).await
     }
 
-    async fn profile(&self, query: &str) -> Value {
+    pub(super) async fn profile(&self, query: &str) -> Value {
         self.search(query).await[0]["profile"].take()
     }
 }
@@ -387,4 +390,67 @@ async fn rows_and_cells_have_limits(site: Site) {
     let tags = String::from_iter((0..50_000).map(|it| format!("t{it};")));
     import(&site, "", format!("phone,tags\n{PHONE},{tags}")).await.ok();
     assert_eq!(site.profile(PHONE).await["tags"].as_array().unwrap().len(), 20);
+}
+
+async fn a_quoted_cell_may_have_lines_with_delimiters(site: Site) {
+    for (file, address) in [
+        (
+            "name,address,phone\r\nAnn,\"Mill Road 4\r\nFloor 2, left, Berlin\",#\r\nBob,,@",
+            "Mill Road 4 Floor 2, left, Berlin",
+        ),
+        (
+            "name;phone;address;note\nAnn;#;\"c/o \"\"Mill\"\"\n\na; b; c; d\"\nBob;@",
+            "c/o \"Mill\" a; b; c; d",
+        ),
+    ] {
+        let file = file.replace('#', PHONE).replace('@', MOBILE);
+        let result = import(&site, "", file).await.ok();
+        assert!(!result["notes"].to_string().contains("look like rows"), "{result}");
+        assert_eq!(site.profile(PHONE).await["fields"]["address"], address);
+        assert_eq!(site.profile(MOBILE).await["name"], "Bob");
+    }
+    let doubtful = format!("name,phone,note\nAnn,{PHONE},\"tall\nCy,{OTHER_PHONE},6 ft 2\"");
+    let notes = import(&site, "", doubtful.as_str()).await.ok()["notes"].to_string();
+    assert!(notes.contains("line 2: a quoted cell has lines that look like rows"), "{notes}");
+    site.upload_list("", doubtful).await.refused(400, "note seems to have a number");
+}
+
+async fn a_list_without_headings_may_have_further_columns(site: Site) {
+    for file in [
+        "030 23125901,2026-11-02\n0151 12345678,2026-11-03 10:15",
+        "02.11.2026;030 23125901;Beschwerde\n03.11.2026;0151 12345678;",
+        "030 23125901\t20261102\n0151 12345678\t20261103",
+        "030 23125901\n0151 12345678,23 Nov 2026 10:15 +0100",
+        "030 23125901,mobile\n0151 12345678,email",
+        "1,+493023125901,Ann\n2,+4915112345678,Bob",
+        "Ann,030 23125901,0151 12345678",
+    ] {
+        assert_eq!(site.upload_list("country=DE", file).await.ok()["numbers"], 2, "{file}");
+        assert!(site.is_listed(PHONE).await && site.is_listed(MOBILE).await, "{file}");
+    }
+    for split in ["030,23125901,2026-11-02", "+44,2079460142,web", "4,93023E+11"] {
+        assert_eq!(site.upload_list("country=DE", split).await.status, 400, "{split}");
+    }
+}
+
+/// Bars separate the cells of a row.
+pub(super) fn workbook_of(rows: &[&str]) -> Vec<u8> {
+    let cell = |text| format!("<c t='inlineStr'><is><t>{text}</t></is></c>");
+    let row = |row: &&str| {
+        format!("<row>{}</row>", String::from_iter(row.split('|').map(|it| cell(it.to_owned()))))
+    };
+    workbook(&String::from_iter(rows.iter().map(row)))
+}
+
+async fn the_lines_of_a_workbooks_cell_are_its_values(site: Site) {
+    let rows = [
+        "Full\nname|Own\nline|email",
+        "Ann\nRoe|030 23125901\n0151 12345678|a@example.com\nb@example.com",
+    ];
+    import(&site, "country=DE&columns=Own%20line=phone", workbook_of(&rows)).await.ok();
+    let profile = site.profile(PHONE).await;
+    assert_eq!(
+        json!([profile["name"], profile["phones"], profile["emails"]]),
+        json!(["Ann Roe", [PHONE, MOBILE], ["a@example.com", "b@example.com"]])
+    );
 }

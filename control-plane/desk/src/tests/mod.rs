@@ -55,6 +55,8 @@ mod history;
 mod identity;
 mod identity_upgrade;
 mod import_costs;
+mod import_exports;
+mod import_matching;
 mod imports;
 mod inbox;
 mod jobs;

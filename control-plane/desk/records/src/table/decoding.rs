@@ -105,7 +105,7 @@ fn unzip(bytes: &[u8]) -> Result<Option<Vec<u8>>> {
 
 fn read_workbook(bytes: &[u8], options: &Options) -> Result<Decoded> {
     let hidden = options.skip_hidden.map(|skips| if skips { Hidden::Skip } else { Hidden::Read });
-    let options = SheetOptions { sheet: options.sheet.clone(), hidden };
+    let options = SheetOptions { sheet: options.sheet.clone(), hidden, keeps_line_breaks: true };
     let text = mesh_workbook::read(bytes, LIMIT, &options)?;
     Ok(Decoded { text, encoding: None, notes: Vec::new() })
 }

@@ -129,7 +129,7 @@ impl<F: ImportField> Import<F> {
         let read_record = |record: Record| {
             let line = record.line;
             let cells = table.cells(&record).map(|(column, cell)| (column.field, cell)).collect();
-            let mut row = Row { line, cells, notes: Vec::new() };
+            let mut row = Row { line, cells, notes: Vec::from_iter(record.note) };
             let outcome = match &record.fault {
                 Some(fault) => Err(fault.clone()),
                 None => read(&mut row).map_err(|error| error.to_string()),

@@ -49,13 +49,17 @@ fn filled_lines(text: &str) -> impl Iterator<Item = Line<'_>> {
     })
 }
 
-/// Returns whether it has a telephone number or an e-mail address. No such line is skipped as a title.
-fn has_values(line: &Line<'_>) -> bool {
-    line.text.split(is_delimiter).map(without_times).any(|cell| {
-        let is_number = cell.matches(char::is_numeric).count() >= NUMBER_DIGITS_MIN
-            && cell.matches(char::is_alphabetic).count() <= NUMBER_LETTERS_MAX;
-        is_number || (cell.contains('@') && !cell.contains(' '))
-    })
+/// Returns whether a cell has the digits of a telephone number, apart from dates and times.
+pub(crate) fn is_number_like(cell: &str) -> bool {
+    let cell = without_times(cell);
+    cell.matches(char::is_numeric).count() >= NUMBER_DIGITS_MIN
+        && cell.matches(char::is_alphabetic).count() <= NUMBER_LETTERS_MAX
+}
+
+/// Returns whether a line has a telephone number or an e-mail address. No such line is skipped as a title.
+pub(super) fn has_values(line: &str) -> bool {
+    let is_address = |cell: &str| cell.contains('@') && !cell.trim().contains(' ');
+    line.split(is_delimiter).any(|cell| is_number_like(cell) || is_address(cell))
 }
 
 impl Layout {
@@ -84,10 +88,12 @@ impl Layout {
             }
             None => {
                 let head = Vec::from_iter(filled_lines(text).take(HEAD_LINES));
-                let values_at = head.iter().position(has_values).unwrap_or(head.len());
+                let values_at =
+                    head.iter().position(|it| has_values(it.text)).unwrap_or(head.len());
                 let candidates = head.iter().take(values_at + 1).map(read).enumerate();
                 let rated = candidates.map(|(at, it)| (at, count_known(&it.first_row), it));
-                let rated = rated.filter(|(at, known, _)| *at < values_at || *known > 0);
+                // Beside a number, one word such as "mobile" is a value.
+                let rated = rated.filter(|(at, known, _)| *at < values_at || *known > 1);
                 let best = rated.rev().max_by_key(|(_, known, it)| (*known, it.count_filled()));
                 Ok(best.map_or_else(without_heading, |(_, _, layout)| layout))
             }

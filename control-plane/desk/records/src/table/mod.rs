@@ -17,11 +17,13 @@ use anyhow::Result;
 use csv::StringRecord;
 use desk_platform::error::invalid;
 use desk_platform::words::excerpt;
+use mesh_workbook::LINE_BREAK;
 use mesh_workbook::delimited::{Row, rows};
 use serde::de::DeserializeOwned;
 
 pub use self::decoding::LIMIT;
-use self::layout::Layout;
+pub(crate) use self::layout::is_number_like;
+use self::layout::{Layout, has_values};
 use self::options::Mapping;
 pub use self::options::Options;
 pub use self::report::{Report, RowProblem};
@@ -31,6 +33,8 @@ const HEADING_CHARS_MAX: usize = 80;
 /// With more digits, a cell such as `tel:2025550147` is no heading.
 const HEADING_DIGITS_MAX: usize = 6;
 const OPEN_QUOTE: &str = "it has a quote that is not closed";
+const QUOTED_ROWS: &str =
+    "a quoted cell has lines that look like rows: if they are, remove the quotes around them";
 
 /// What a column means to an import. Its names are those of the option `columns`.
 pub trait Field: Copy + PartialEq + DeserializeOwned {
@@ -58,6 +62,7 @@ pub struct Record {
     pub cells: StringRecord,
     /// Why its cells may not be in their columns.
     pub fault: Option<String>,
+    pub note: Option<&'static str>,
 }
 
 pub struct Table<F> {
@@ -162,7 +167,14 @@ impl<F: Field> Table<F> {
             self.layout.heading_row.is_some() && record.cells.iter().eq(&self.layout.first_row)
         };
         let is_empty = |record: &Record| record.cells.iter().all(str::is_empty);
-        self.split_records().filter(move |record| !is_empty(record) && !is_heading(record))
+        let records =
+            self.split_records().filter(move |record| !is_empty(record) && !is_heading(record));
+        records.map(|mut record| {
+            if self.encoding.is_none() && record.cells.as_slice().contains(LINE_BREAK) {
+                record.cells = record.cells.iter().map(|it| it.replace(LINE_BREAK, "\n")).collect();
+            }
+            record
+        })
     }
 
     /// The rows that an open quote has swallowed are read on their own. If one of them leaves a quote open, it
@@ -194,7 +206,8 @@ impl<F: Field> Table<F> {
                 && part.start + start + raw.len() == part.end;
             cells.trim();
             if !is_cut && !self.has_open_quote(raw, &cells) {
-                return Some(Record { line, fault: self.find_unnamed(&cells), cells });
+                let note = self.quoted_rows(&cells).any(has_values).then_some(QUOTED_ROWS);
+                return Some(Record { line, fault: self.find_unnamed(&cells), note, cells });
             }
             let start = part.start + start;
             // The last line ends the quote, so a row of several lines may begin there.
@@ -203,17 +216,30 @@ impl<F: Field> Table<F> {
             reader = None;
             let cells = slice(start..part.end).trim_end_matches('\n').split(char::from(delimiter));
             let cells = cells.map(|cell| cell.trim_matches(['"', ' '])).collect();
-            Some(Record { line, cells, fault: Some(OPEN_QUOTE.to_owned()) })
+            Some(Record { line, cells, fault: Some(OPEN_QUOTE.to_owned()), note: None })
         })
     }
 
+    /// Returns the lines within cells that have as many delimiters as a row.
+    fn quoted_rows<'a>(&self, cells: &'a StringRecord) -> impl Iterator<Item = &'a str> {
+        let delimiter = char::from(self.layout.delimiter);
+        let width = self.columns.len().max(3);
+        let lines = cells.iter().filter(|_| !F::HAS_PROSE).flat_map(|cell| cell.lines().skip(1));
+        lines.filter(move |line| line.matches(delimiter).count() + 1 >= width)
+    }
+
+    /// A row that follows RFC 4180 and has a cell for each column has none, whatever its cells contain.
     fn has_open_quote(&self, raw: &str, cells: &StringRecord) -> bool {
         let delimiter = char::from(self.layout.delimiter);
-        let is_row = |line: &str| {
-            let cells = line.matches(delimiter).count() + 1;
-            cells >= self.columns.len().max(3)
+        let opens_within_cell = || {
+            let mut before = raw.split('"').step_by(2).take(raw.matches('"').count() / 2);
+            before.any(|it| !it.is_empty() && !it.ends_with(delimiter))
         };
-        let has_rows = || cells.iter().any(|cell| cell.lines().skip(1).any(is_row));
+        let has_rows = || {
+            let is_full = cells.len() == self.columns.len();
+            let is_malformed = opens_within_cell();
+            self.quoted_rows(cells).any(|line| is_malformed || (!is_full && has_values(line)))
+        };
         // Between a closing quote and the next quote there is a delimiter, or nothing if it is doubled.
         let closes_within_cell = || {
             let is_padding = |c: char| c.is_whitespace() && c != delimiter;
@@ -226,9 +252,7 @@ impl<F: Field> Table<F> {
             })
         };
         raw.trim_end().contains('\n')
-            && (raw.matches('"').count() % 2 == 1
-                || closes_within_cell()
-                || !F::HAS_PROSE && has_rows())
+            && (raw.matches('"').count() % 2 == 1 || closes_within_cell() || has_rows())
     }
 
     fn find_unnamed(&self, cells: &StringRecord) -> Option<String> {

@@ -6,7 +6,7 @@ use anyhow::Result;
 use desk_platform::Desk;
 use desk_platform::error::{check_country, invalid};
 use desk_platform::settings::{Section as _, Settings};
-use desk_platform::words::fold;
+use desk_platform::words::{excerpt, fold};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -53,6 +53,11 @@ impl Options {
     }
 }
 
+/// A heading may have line breaks, which nobody types into the option.
+fn heading_key(heading: &str) -> String {
+    fold(&excerpt(heading, usize::MAX))
+}
+
 /// The option `columns`: fields by a position from 1, or by a heading.
 pub(super) struct Mapping<F> {
     positions: BTreeMap<usize, F>,
@@ -69,7 +74,7 @@ impl<F: Copy + DeserializeOwned> Mapping<F> {
                 parts.ok_or_else(|| invalid("columns", "must be like 2=phone,Customer=name"))?;
             let field = F::deserialize(StrDeserializer::<Error>::new(field.trim()));
             let field = field.map_err(|error| invalid("columns", format!("has an {error}")))?;
-            let column = fold(column.trim());
+            let column = heading_key(column);
             match column.parse() {
                 Ok(position) => mapping.positions.entry(position).or_insert(field),
                 Err(_) => mapping.headings.entry(column).or_insert(field),
@@ -87,11 +92,11 @@ impl<F: Copy + DeserializeOwned> Mapping<F> {
     }
 
     pub(super) fn named(&self, heading: &str) -> Option<F> {
-        self.headings.get(&fold(heading)).copied()
+        self.headings.get(&heading_key(heading)).copied()
     }
 
     pub(super) fn find_missing(&self, headings: &[String]) -> Option<String> {
-        let folded = BTreeSet::from_iter(headings.iter().map(|heading| fold(heading)));
+        let folded = BTreeSet::from_iter(headings.iter().map(|heading| heading_key(heading)));
         let position = self.positions.keys().find(|it| !(1..=headings.len()).contains(*it));
         let heading = self.headings.keys().find(|it| !folded.contains(*it));
         position.map(usize::to_string).or(heading.cloned())

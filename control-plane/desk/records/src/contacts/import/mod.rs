@@ -1,8 +1,9 @@
 //! Imports contacts. The whole file is checked first, and a row with a known number updates that contact, so
 //! an import that was interrupted can be repeated.
 //!
-//! Reading order: `fields`, `sheet` and `row`, then `people`.
+//! Reading order: `fields`, `sheet` and `row`, then `people`, `addresses` and `update`.
 
+mod addresses;
 mod fields;
 mod names;
 mod people;
@@ -10,17 +11,18 @@ mod phones;
 mod preview;
 mod row;
 mod sheet;
+mod update;
 
 use std::collections::HashMap;
 
 use anyhow::{Result, anyhow};
 use desk_platform::http::{Context, Upload};
-use desk_platform::keys::Keys;
 use desk_platform::roles::Scope;
 use desk_platform::store::{Cell, Db, placeholders};
 use desk_platform::{Desk, audit, now};
 use mesh_numbers::Purpose;
 
+use self::addresses::AddressMatcher;
 pub use self::fields::Field;
 pub use self::names::convert_language;
 pub use self::people::{People, RowCheck};
@@ -131,6 +133,7 @@ impl<'a> Importer<'a> {
             anyhow::Ok(CheckedFile { people: People::read(&sheet, check, now), sheet, known: 0 })
         };
         let mut file = tokio::task::spawn_blocking(read).await??;
+        let mut matcher = AddressMatcher::new(&file.people.rows);
         let mut rows = std::mem::take(&mut file.people.rows).into_iter().peekable();
         while rows.peek().is_some() {
             let mut batch = Vec::from_iter(rows.by_ref().take(BATCH));
@@ -139,7 +142,15 @@ impl<'a> Importer<'a> {
                 self.set_aside_numbers_of_others(&mut db, row).await?;
             }
             let owners = self.find_owners(&mut db, &batch).await?;
-            for (mut row, owner) in batch.into_iter().zip(owners) {
+            let confirmed = addresses::find_confirmed(&self.desk.keys, &mut db, &batch).await?;
+            for (mut row, mut owner) in batch.into_iter().zip(owners) {
+                if matches!(owner, Ok(None))
+                    && let Some(id) =
+                        matcher.find_contact(self.desk, &mut db, &mut row, &confirmed).await?
+                {
+                    owner = Ok(Contact::find(&mut db, &id).await?);
+                    row.completes = Some(id);
+                }
                 if let Ok(owner) = &owner {
                     self.check_holders(&mut db, &mut row, owner.as_ref()).await?;
                 }
@@ -163,8 +174,7 @@ impl<'a> Importer<'a> {
         let phones = row.profile.phones.clone();
         for phone in &phones {
             let Some(id) = find_by_phone(keys, db, phone).await? else { continue };
-            let owner = Contact::find(db, &id).await?;
-            let Some(owner) = owner else { continue };
+            let Some(owner) = Person::find(db, &id).await? else { continue };
             let Ok(mut other) = owner.profile(keys) else { continue };
             let claimed = owner.claimed_emails(keys)?;
             other.emails.retain(|email| !claimed.contains(email));
@@ -248,10 +258,16 @@ impl<'a> Importer<'a> {
             let mut ids: Vec<ContactId> =
                 hashes.iter().filter_map(|hash| owners.get(hash)).cloned().collect();
             if let Some(email) = row.profile.emails.first().filter(|_| hashes.is_empty()) {
-                ids = find_by_email(keys, db, email).await?;
+                ids = emails::find_confirmed(keys, db, email).await?;
             }
-            ids.sort();
-            ids.dedup();
+            // It may have got a number since the file was checked.
+            if let Some(id) = row.completes.as_ref().filter(|_| ids.is_empty())
+                && let Some(person) = Person::find(db, id).await?
+                && person.phone_hashes(db).await?.is_empty()
+            {
+                ids.push(id.clone());
+            }
+            let ids = one_of_each_person(db, ids).await?;
             found.push(match ids.as_slice() {
                 [] => Ok(None),
                 [id] if changes_merged_class(db, id, row).await? => Err(anyhow!(
@@ -275,26 +291,9 @@ impl<'a> Importer<'a> {
                     lift_refusals(&self.desk.keys, db, phone, campaign, at).await?;
                 }
             }
-            let Some(contact) = owner? else {
-                new.push((&row.profile, row.is_minor.unwrap_or(false)));
-                continue;
-            };
-            // An earlier row may have changed it.
-            let Some(contact) = Contact::lock(db, &contact.id).await? else { continue };
-            let stored = contact.profile(&self.desk.keys)?;
-            let mut profile = row.profile.clone();
-            if !row.has_complete_name && !stored.name.is_empty() {
-                profile.name.clear();
-            }
-            profile.fill_from(stored.clone());
-            profile.is_vip = row.is_vip.unwrap_or(stored.is_vip);
-            let is_minor = row.is_minor.unwrap_or(contact.is_minor);
-            let (confirmed, claimed): (Vec<_>, Vec<_>) = contact
-                .claimed_emails(&self.desk.keys)?
-                .into_iter()
-                .partition(|email| row.profile.emails.contains(email));
-            if profile != stored || is_minor != contact.is_minor || !confirmed.is_empty() {
-                contact.update(self.desk, db, &profile, is_minor, &claimed).await?;
+            match owner? {
+                Some(contact) => update::update_person(self.desk, db, &contact.id, row).await?,
+                None => new.push((&row.profile, row.is_minor.unwrap_or(false))),
             }
         }
         Contact::create(&self.desk.keys, db, &new, now()).await.map(drop)
@@ -307,14 +306,14 @@ async fn changes_merged_class(db: &mut Db, id: &ContactId, row: &Row) -> Result<
     Ok(person.is_some_and(|it| !it.merged.is_empty() && it.root.is_minor != is_minor))
 }
 
-/// Returns one contact of each person who has confirmed an address, up to two.
-async fn find_by_email(keys: &Keys, db: &mut Db, email: &str) -> Result<Vec<ContactId>> {
-    let mut ids = emails::find_confirmed(keys, db, email).await?;
-    if let [holder, _, ..] = ids.as_slice()
-        && let Some(person) = Person::find(db, holder).await?
+/// Returns the first contact, and one of another person if there is any.
+async fn one_of_each_person(db: &mut Db, mut ids: Vec<ContactId>) -> Result<Vec<ContactId>> {
+    ids.dedup();
+    if let [first, _, ..] = ids.as_slice()
+        && let Some(person) = Person::find(db, first).await?
     {
         let other = ids.iter().find(|id| person.member(id).is_none());
-        ids = [holder].into_iter().chain(other).cloned().collect();
+        ids = [first].into_iter().chain(other).cloned().collect();
     }
     Ok(ids)
 }

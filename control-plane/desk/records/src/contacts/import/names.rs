@@ -10,15 +10,20 @@ use crate::table::values::letters;
 type Names = LazyLock<BTreeMap<String, String>>;
 
 /// Each entry has a code and its names.
-const COUNTRIES: &str = "AT aut österreich autriche, AU aus australien, BE bel belgien belgique belgië bélgica, \
-    BR bra brasil brasilien brésil, CA can kanada, CH che schweiz suisse svizzera suiza, CN chn chine 中国, \
-    CZ cze czechia česko tschechien, DE deu ger deutschland allemagne alemania alemanha germania 德国, \
-    DK dnk dänemark danmark, ES esp españa spanien espagne, FR fra frankreich francia frança 法国, \
-    GB gbr uk greatbritain england scotland wales großbritannien royaumeuni reinounido 英国, \
-    IE irl irland, IN ind indien, IT ita italia italien italie, JP jpn japon 日本, KR kor korea 한국, \
-    MX mex mexiko mexique, NL nld nederland niederlande holland paysbas, PL pol polska polen, PT prt, \
-    RU rus россия, SE swe sverige schweden, SG sgp singapur, TR tur türkiye türkei, AE are uae, \
-    US usa unitedstatesofamerica vereinigtestaaten étatsunis estadosunidos eeuu 美国";
+const COUNTRIES: &str = "AT aut österreich autriche, AU aus australien 澳大利亚 澳洲, \
+    BE bel belgien belgique belgië bélgica, BR bra brasil brasilien brésil 巴西, CA can kanada 加拿大, \
+    CH che schweiz suisse svizzera suiza, CN chn chine 中国 中國 中国大陆 中华人民共和国 中華人民共和國 중국, \
+    CZ cze czechia česko tschechien, DE deu ger deutschland allemagne alemania alemanha germania 德国 德國 ドイツ, \
+    DK dnk dänemark danmark, ES esp españa spanien espagne 西班牙, FR fra frankreich francia frança 法国 法國 フランス, \
+    GB gbr uk greatbritain england scotland wales großbritannien royaumeuni reinounido 英国 英國 イギリス, \
+    HK hkg 香港 中国香港 香港特别行政区 香港特別行政區, ID idn 印度尼西亚 印尼, IE irl irland, IN ind indien 印度, \
+    IT ita italia italien italie 意大利, JP jpn japon 日本 일본, KR kor korea 한국 대한민국 韩国 韓國 韓国, \
+    MO 澳门 澳門 中国澳门, MX mex mexiko mexique 墨西哥, MY mys 马来西亚 馬來西亞, \
+    NL nld nederland niederlande holland paysbas 荷兰, PH phl 菲律宾 菲律賓, PL pol polska polen, PT prt, \
+    RU rus россия 俄罗斯, SA sau ksa السعودية 沙特 沙特阿拉伯, SE swe sverige schweden, SG sgp singapur 新加坡, \
+    TH tha ไทย ประเทศไทย 泰国 泰國, TR tur türkiye türkei 土耳其, TW twn 台湾 台灣 臺灣 中国台湾, \
+    AE are uae الإمارات 阿联酋, VN vnm vietnam 越南, \
+    US usa unitedstatesofamerica vereinigtestaaten étatsunis estadosunidos eeuu 美国 美國 米国 アメリカ アメリカ合衆国 미국";
 const LANGUAGES: &str = "ar arabic العربية, de german deutsch, en english englisch inglés anglais, \
     es spanish español spanisch, fr french français französisch, hi hindi, it italian italiano, \
     ja japanese 日本語, ko korean, nl dutch nederlands, pl polish polski, pt portuguese português, \

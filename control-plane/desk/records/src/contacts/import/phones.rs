@@ -17,6 +17,7 @@ const CALLING_CODE_DIGITS_MAX: usize = 4;
 const AREA_CODE_BYTES_MAX: usize = 100;
 const ROW_NUMBERS_MAX: usize = 1_000;
 
+#[derive(Clone)]
 pub(super) struct PhoneReader<'a> {
     format: Format<'a>,
     /// The main country of the row's calling code, or `Some(None)` if no country has that code.
@@ -49,6 +50,12 @@ impl<'a> PhoneReader<'a> {
             _ => {}
         }
         true
+    }
+
+    /// Prefers the country of the address to which a number belongs.
+    pub(super) fn at_address_in(&self, country: &str) -> Self {
+        let own = Some(country).filter(|it| !it.is_empty()).and_then(find_country);
+        Self { address_country: own.or(self.address_country), ..self.clone() }
     }
 
     pub(super) fn read_cell(&self, heading: &str, cell: &str, row: &mut Row) {

@@ -11,12 +11,14 @@ use super::names::{convert_language, convert_time_zone};
 use crate::contacts::Profile;
 use crate::contacts::consent::Consent;
 use crate::contacts::profile::{FIELDS_MAX, LIST_MAX};
+use crate::ids::ContactId;
 use crate::table::values::{is_blank, is_date_alone, is_placeholder, read_dates, read_flag};
 
 /// The custom field of a number that belongs to several people.
 const SHARED_PHONE: &str = "shared phone";
 /// How many addresses or tags of one cell are read.
 const CELL_ITEMS_MAX: usize = 100;
+const LABEL_CHARS_MAX: usize = 80;
 
 #[derive(Default)]
 pub struct Row {
@@ -36,12 +38,23 @@ pub struct Row {
     pub other_readings: Vec<String>,
     /// Each with its heading.
     pub number_errors: Vec<(String, Error)>,
+    /// The contact without a number who has its address, and gets its numbers.
+    pub(super) completes: Option<ContactId>,
     pub fault: Option<String>,
     pub notes: Vec<String>,
 }
 
 fn one_line(cell: &str) -> String {
     excerpt(cell, usize::MAX)
+}
+
+/// Chinese characters, kana and Hangul.
+fn is_east_asian(name: &str) -> bool {
+    let is_own = |c: char| {
+        matches!(c, '々' | '\u{1100}'..='\u{11ff}' | '\u{3040}'..='\u{30ff}' | '\u{3400}'..='\u{9fff}'
+            | '\u{ac00}'..='\u{d7a3}' | '\u{f900}'..='\u{faff}' | '\u{ff66}'..='\u{ff9f}' | '\u{20000}'..='\u{3ffff}')
+    };
+    name.contains(is_own) && name.chars().all(|c| is_own(c) || !c.is_alphabetic())
 }
 
 /// Beside a column of last names, one that is called "name" has the first name, and the reverse.
@@ -51,10 +64,17 @@ pub(crate) fn join_name(whole: &str, first: &str, last: &str) -> (String, bool) 
     let parts = match [first, last] {
         ["", last] if !whole.contains(last) => [whole, last],
         [first, ""] if !whole.contains(first) => [first, whole],
-        names if whole.is_empty() => names,
+        names if whole.is_empty() || whole == names.join(" ") => names,
         _ => [whole, ""],
     };
-    (one_line(&parts.join(" ")), !whole.is_empty() || !parts.contains(&""))
+    let name = match parts {
+        [first, last] if is_east_asian(first) && is_east_asian(last) => {
+            let has_kana = [first, last].concat().contains(|c| matches!(c, 'ぁ'..='ヿ' | 'ｦ'..='ﾟ'));
+            [last, first].join(if has_kana { " " } else { "" })
+        }
+        _ => parts.join(" "),
+    };
+    (one_line(&name), !whole.is_empty() || !parts.contains(&""))
 }
 
 impl Row {
@@ -103,6 +123,13 @@ impl Row {
             self.notes
                 .push(format!("a number of several people is kept in the field {SHARED_PHONE}"));
         }
+    }
+
+    /// Keeps it in a custom field, where nobody calls it.
+    pub(super) fn add_fax(&mut self, label: &str, number: &str) {
+        let label = excerpt(label, LABEL_CHARS_MAX);
+        let earlier = self.profile.fields.remove(&label);
+        self.add_custom(&label, &earlier.map_or(number.into(), |it| format!("{it}, {number}")));
     }
 
     /// Takes a cell that has no telephone number and no part of a name.
