@@ -3,12 +3,18 @@
 use std::ops::Range;
 
 use pulldown_cmark::html::push_html;
-use pulldown_cmark::{Event, LinkType, Parser, Tag, TagEnd};
+use pulldown_cmark::{
+    CodeBlockKind, Event, LinkType, Options, Parser, Tag, TagEnd, TextMergeWithOffset,
+};
 
 /// Where the images of articles are.
 pub const IMAGE_PATH: &str = "/files/images/";
 const DIAL_CODE_CHARS_MAX: usize = 40;
-const SCHEMES: [&str; 3] = ["http", "https", "mailto"];
+/// Those of the links that are shown as links.
+pub const SCHEMES: [&str; 3] = ["http", "https", "mailto"];
+const UNSAFE_SCHEMES: [&str; 4] = ["javascript", "vbscript", "data", "file"];
+/// In plain text, a table's headings are repeated in each row.
+const REPEATED_HEADING_BYTES_MAX: usize = 200;
 
 /// Returns a text as HTML that shows it unchanged.
 pub fn escape(text: &str) -> String {
@@ -35,14 +41,79 @@ pub fn to_html(markdown: &str) -> String {
     render(markdown, false)
 }
 
-/// Also keeps the uploaded images, and links to other pages of the help centre.
+/// Also has tables, struck text, the uploaded images, and links to other pages of the help centre.
 pub fn article_to_html(markdown: &str) -> String {
-    render(markdown, true)
+    // The pages' policies allow no style attributes.
+    ["<th", "<td"].iter().fold(render(markdown, true), |html, cell| {
+        html.replace(&format!("{cell} style=\"text-align: "), &format!("{cell} class=\""))
+    })
 }
 
-/// Removes emphasis, images and the marks of headings and code, and writes a link's URL after its text.
-/// Everything else stays as it is written, so that a plain text does not change.
+fn is_line_break(html: &str) -> bool {
+    html.trim_end_matches(['>', '/', ' ']).eq_ignore_ascii_case("<br")
+}
+
+/// Returns a line for each row, in which each value follows its heading: `Country: Austria; Price: 7`.
+fn describe_table(rows: &[Vec<String>]) -> String {
+    let is_short = |heading: &String| heading.len() <= REPEATED_HEADING_BYTES_MAX;
+    let (headings, rows) = match rows.split_first() {
+        Some((first, rest)) if !rest.is_empty() && first.iter().all(is_short) => {
+            (first.as_slice(), rest)
+        }
+        _ => (Default::default(), rows),
+    };
+    let describe = |row: &Vec<String>| {
+        let filled = row.iter().enumerate().filter(|(_, cell)| !cell.is_empty());
+        let cells = filled.map(|(at, cell)| match headings.get(at).filter(|it| !it.is_empty()) {
+            Some(heading) => format!("{}: {cell}", heading.trim_end_matches([':', '：'])),
+            None => cell.clone(),
+        });
+        let line = Vec::from_iter(cells).join("; ");
+        if line.starts_with('#') { format!("\\{line}") } else { line }
+    };
+    Vec::from_iter(rows.iter().map(describe).filter(|line| !line.is_empty())).join("\n")
+}
+
+/// Replaces the tables, and keeps the Markdown within their cells.
+fn without_tables(markdown: &str) -> String {
+    let part = |range: Range<usize>| markdown.get(range).unwrap_or_default();
+    let mut text = String::new();
+    let mut copied = 0;
+    let mut rows: Vec<Vec<String>> = Vec::new();
+    for (event, range) in Parser::new_ext(markdown, Options::ENABLE_TABLES).into_offset_iter() {
+        let cell = rows.last_mut().and_then(|row| row.last_mut());
+        match (event, cell) {
+            (Event::InlineHtml(html), Some(cell)) if is_line_break(&html) => {
+                *cell = cell.replacen(&*html, " / ", 1);
+            }
+            (Event::Start(Tag::TableHead | Tag::TableRow), _) => rows.push(Vec::new()),
+            (Event::Start(Tag::TableCell), _) => {
+                let cell = part(range).trim().replace("\\|", "|");
+                rows.last_mut().into_iter().for_each(|row| row.push(cell.clone()));
+            }
+            (Event::End(TagEnd::Table), _) => {
+                text += part(copied..range.start);
+                text += &describe_table(&std::mem::take(&mut rows));
+                copied = range.start + part(range).trim_end().len();
+            }
+            _ => {}
+        }
+    }
+    text + part(copied..markdown.len())
+}
+
+/// Whether a backslash between two texts is part of a path such as `C:\*` or `\\server`.
+fn is_in_path(before: &str, after: &str) -> bool {
+    let word = before.rsplit(char::is_whitespace).next().unwrap_or_default();
+    let is_server = word.is_empty()
+        && after.strip_prefix('\\').is_some_and(|it| it.starts_with(char::is_alphanumeric));
+    is_server || matches!(word.as_bytes(), [_, b':'] | [_, b':', b'\\', ..])
+}
+
+/// Removes emphasis, images, escapes and the marks of headings and code. It writes a link's URL after its
+/// text, and a table's rows as lines. Everything else stays as it is written, so that a plain text does not change.
 pub fn to_text(markdown: &str) -> String {
+    let markdown = &without_tables(markdown);
     let mut text = String::new();
     let mut copied = 0;
     let mut replace = |range: Range<usize>, with: &str| {
@@ -55,6 +126,7 @@ pub fn to_text(markdown: &str) -> String {
     let part = |range: Range<usize>| markdown.get(range).unwrap_or_default();
     let mut link = None;
     let mut label_end = 0;
+    let mut text_end = 0;
     for (event, Range { start, end }) in Parser::new(markdown).into_offset_iter() {
         // As in 2*3*4.
         let is_literal = part(0..start).ends_with(|c: char| c.is_ascii_alphanumeric())
@@ -69,6 +141,17 @@ pub fn to_text(markdown: &str) -> String {
                 let title = part(start..end).trim_start_matches('#').strip_prefix(' ');
                 replace(start..title.map_or(start, |title| end - title.len()), "");
             }
+            Event::Text(_) => {
+                let before = part(text_end..start).strip_suffix('\\').map(|_| part(0..start - 1));
+                if before.is_some_and(|it| !is_in_path(it, part(start..markdown.len()))) {
+                    replace(start - 1..start, "");
+                }
+                text_end = end;
+            }
+            Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(_))) => {
+                let code = part(start..end).split_once('\n').map_or("", |(_, code)| code);
+                replace(start..end, code.trim_end().trim_end_matches(['`', '~']).trim());
+            }
             Event::Code(code) => replace(start..end, &code),
             Event::Start(Tag::Image { .. }) => replace(start..end, ""),
             Event::Start(Tag::Link { dest_url, .. }) => {
@@ -78,7 +161,9 @@ pub fn to_text(markdown: &str) -> String {
                 continue;
             }
             Event::End(TagEnd::Link) => {
-                let url = link.take().filter(|url| url::Url::parse(url).is_ok());
+                let url = link.take().filter(|url| {
+                    url::Url::parse(url).is_ok_and(|url| !UNSAFE_SCHEMES.contains(&url.scheme()))
+                });
                 let address = url.as_deref().map(|url| url.trim_start_matches("mailto:"));
                 let address = address.filter(|it| *it != part(start + 1..label_end));
                 replace(label_end..end, &address.map(|it| format!(" ({it})")).unwrap_or_default());
@@ -103,13 +188,89 @@ fn is_own_path(url: &str, prefix: &str) -> bool {
     url.strip_prefix(prefix).is_some_and(|rest| rest.chars().all(is_plain) && !rest.contains(".."))
 }
 
+/// Makes links of the web addresses in a text, if they show their host.
+fn link_addresses(mut text: &str) -> Vec<Event<'static>> {
+    let mut events = Vec::new();
+    let plain = |text: &str| Event::Text(text.to_owned().into());
+    while let Some(start) = text.find("http") {
+        let (before, rest) = text.split_at(start);
+        let end = rest.find(|c: char| !c.is_ascii_graphic() || "\"<>".contains(c));
+        let (word, after) = rest.split_at(end.unwrap_or(rest.len()));
+        let address = word.trim_end_matches(|c: char| !c.is_ascii_alphanumeric() && c != '/');
+        let has_host = |url: url::Url| address.contains("://") && !url.authority().contains('@');
+        let is_link = url::Url::parse(address).is_ok_and(has_host);
+        let link = Tag::Link {
+            link_type: LinkType::Autolink,
+            dest_url: address.to_owned().into(),
+            title: "".into(),
+            id: "".into(),
+        };
+        events.push(plain(before));
+        events.extend(is_link.then_some(Event::Start(link)));
+        events.push(plain(address));
+        events.extend(is_link.then_some(Event::End(TagEnd::Link)));
+        events.push(plain(word.split_at(address.len()).1));
+        text = after;
+    }
+    events.push(plain(text));
+    events
+}
+
+/// Adds what only articles have to the events of a text.
+fn read_article(markdown: &str) -> Vec<(Event<'_>, Range<usize>)> {
+    let options = Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH;
+    let mut events = Vec::new();
+    let mut table_end = 0;
+    // The end of a link, an image or code.
+    let mut literal_end = 0;
+    let mut skipped_end = 0;
+    let parser = Parser::new_ext(markdown, options).into_offset_iter();
+    for (event, range) in TextMergeWithOffset::new(parser) {
+        let source = markdown.get(range.clone()).unwrap_or_default();
+        match &event {
+            Event::Start(Tag::Table(_)) => table_end = range.end,
+            Event::Start(Tag::Link { .. } | Tag::Image { .. } | Tag::CodeBlock(_)) => {
+                literal_end = literal_end.max(range.end);
+            }
+            _ => {}
+        }
+        match event {
+            // Markdown has no other way to write a table without headings.
+            Event::Start(Tag::TableHead) if source.trim_matches(['|', ' ', '\n']).is_empty() => {
+                events.push((event, range.clone()));
+                skipped_end = range.end;
+            }
+            Event::Start(Tag::TableCell) | Event::End(TagEnd::TableCell)
+                if range.start < skipped_end => {}
+            Event::InlineHtml(html) if range.start < table_end && is_line_break(&html) => {
+                events.push((Event::HardBreak, range));
+            }
+            // As in 3~5 days.
+            Event::Start(Tag::Strikethrough) | Event::End(TagEnd::Strikethrough)
+                if !source.starts_with("~~") =>
+            {
+                events.push((Event::Text("~".into()), range));
+            }
+            Event::Text(text) if range.start >= literal_end => {
+                events.extend(link_addresses(&text).into_iter().map(|it| (it, range.clone())));
+            }
+            event => events.push((event, range)),
+        }
+    }
+    events
+}
+
 fn render(markdown: &str, is_article: bool) -> String {
+    let source = match is_article {
+        true => read_article(markdown),
+        false => Parser::new(markdown).into_offset_iter().collect(),
+    };
     let mut events = Vec::new();
     // For each open link or image, whether it has become a link.
     let mut links = Vec::new();
     // The same for whether it has stayed an image.
     let mut images = Vec::new();
-    for (event, range) in Parser::new(markdown).into_offset_iter() {
+    for (event, range) in source {
         let before = markdown.get(..range.start).unwrap_or_default();
         let is_in_word = before.ends_with(|c: char| c.is_ascii_alphanumeric());
         if let Event::Start(Tag::Image { dest_url, .. }) = &event {

@@ -2,12 +2,16 @@
 
 use serde_json::{Value, json};
 
+use super::imports::workbook_of;
 use super::site::{Reply, Site};
 
 on_both!(
     paragraphs_with_commas_and_quotes_stay_one_article,
     translations_follow_their_source,
-    html_becomes_text_and_titles_become_names,
+    html_becomes_markdown_and_titles_become_names,
+    columns_set_the_category_and_publish,
+    only_a_public_article_with_a_clear_status_is_published,
+    a_workbook_keeps_its_paragraphs_and_row_numbers,
     a_bad_row_is_named_and_nothing_is_imported,
     a_number_does_not_replace_or_translate_another_article,
     replacing_a_public_article_is_noted,
@@ -70,12 +74,12 @@ async fn translations_follow_their_source(site: Site) {
     }
 }
 
-async fn html_becomes_text_and_titles_become_names(site: Site) {
+async fn html_becomes_markdown_and_titles_become_names(site: Site) {
     let html = "<h2>Returns &amp; refunds</h2><ul><li>Pack <b>it</b></li><li>Send it</li></ul>";
     let file = format!("Name,Content\nRückgabe?,{html}\n退货,if a < b\n退款,Soon");
     let result = import(&site, "", &file).await.ok();
-    assert!(result["notes"].to_string().contains("line 2: HTML becomes plain text"), "{result}");
-    let text = "Returns & refunds\n- Pack it\n- Send it";
+    assert!(result["notes"].to_string().contains("line 2: HTML becomes Markdown"), "{result}");
+    let text = "## Returns & refunds\n\n- Pack **it**\n- Send it";
     assert_eq!(read(&site, "ruckgabe", "text").await, json!([text]));
     assert_eq!(import(&site, "", &file).await.ok()["updated"], 3);
     assert!(site.rows("article").await.iter().any(|row| row["text"] == "if a < b"));
@@ -155,4 +159,67 @@ async fn a_url_is_that_of_the_page_and_stays_if_none_is_given(site: Site) {
     assert!(result["notes"].to_string().contains("line 2: a url that is not like"), "{result}");
     site.article("one/en", "One", "Third", "public").await;
     assert_eq!(read(&site, "one", "url").await, json!([page]));
+}
+
+async fn columns_set_the_category_and_publish(site: Site) {
+    for (index, (head, yes, no)) in [
+        ("section,Category Name,draft", "FAQ,Orders,false", "FAQ,Orders,TRUE"),
+        ("parent_id,collection,state", "7,Orders,published", "7,Orders,draft"),
+        ("分类,是否发布", "Orders,是", "Orders,否"),
+        ("Folder,published,status", "Orders,1,Live", "Orders,1,Archived"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        for (cells, status) in [(yes, 200), (no, 404)] {
+            import(
+                &site,
+                "",
+                &format!("name,title,body,purpose,{head}\na{index},A,Text,public,{cells}"),
+            )
+            .await
+            .ok();
+            assert_eq!(
+                site.anybody.ask(&format!("GET /help/en/a{index}")).await.status,
+                status,
+                "{head}"
+            );
+            assert_eq!(read(&site, &format!("a{index}"), "category").await, json!(["Orders"]));
+        }
+    }
+    let head = "name,language,title,text,category,published\n";
+    import(&site, "", &format!("{head}a0,de,A,Eins,,")).await.ok();
+    import(&site, "", &format!("{head}a0,en,A,Other,,yes\na0,de,A,Eins,Bestellungen,yes"))
+        .await
+        .ok();
+    for (field, values) in [
+        ("category", json!(["Orders", "Bestellungen"])),
+        ("is_published", json!([true, true])),
+        ("is_stale", json!([false, true])),
+    ] {
+        assert_eq!(read(&site, "a0", field).await, values);
+    }
+}
+
+async fn only_a_public_article_with_a_clear_status_is_published(site: Site) {
+    for (row, note) in [
+        ("Staff,Text,,published", "its purpose is not public"),
+        ("Staff,Text,internal,published", "its purpose is not public"),
+        ("Staff,Text,public,1", "whether it is published is not read"),
+    ] {
+        let result = import(&site, "", &format!("title,text,purpose,status\n{row}")).await.ok();
+        assert!(result["notes"].to_string().contains(note), "{result}");
+        assert_eq!(read(&site, "staff", "is_published").await, json!([false]));
+    }
+}
+
+async fn a_workbook_keeps_its_paragraphs_and_row_numbers(site: Site) {
+    let text = "## Steps\n\n1. Pack \"it\"\n2. Send it\n\n\tcode";
+    let file =
+        workbook_of(&["title|text|questions", &format!("Returns|{text}|How?\nWhere?"), "Empty"]);
+    let result =
+        site.api.send_bytes("POST /v1/article-imports?skip_bad_rows=true", file).await.ok();
+    assert_eq!(result["problems"], json!(["line 3: it has no text"]));
+    assert_eq!(read(&site, "returns", "text").await, json!([text]));
+    assert_eq!(read(&site, "returns", "questions").await, json!(["How?\nWhere?"]));
 }

@@ -20,6 +20,7 @@ macro_rules! on_both {
 
 mod access;
 mod address_changes;
+mod article_html;
 mod article_imports;
 mod audit;
 mod backup;

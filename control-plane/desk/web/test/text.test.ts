@@ -34,4 +34,6 @@ test("an article's excerpt has no marks of Markdown", () => {
   const text =
     "## Returns\n**Free** for [members](https://a.example), 2 * 3 #4 ![A label](/files/images/1)";
   assert.equal(plainText(text), "Returns\nFree for members (https://a.example), 2 * 3 #4");
+  const table = "| Country | Price |\n|---|--:|\n| Austria | 7\\* |";
+  assert.equal(plainText(table), "Country · Price\nAustria · 7*");
 });

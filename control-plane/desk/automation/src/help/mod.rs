@@ -10,6 +10,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse as _, Redirect, Response};
+use desk_platform::error::check_text;
 use desk_platform::http::{Api, Context, NoParams, raw_routes};
 use desk_platform::markdown::{article_to_html, escape, escape_attribute, to_text};
 use desk_platform::roles::Scope;
@@ -22,7 +23,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::knowledge::index::{Index, Topic};
-use crate::knowledge::{Article, Purpose};
+use crate::knowledge::{Article, Purpose, TEXT_CHARS_MAX};
 
 const RESULTS_MAX: usize = 20;
 const FIRST_SCREEN_ARTICLES: usize = 5;
@@ -49,7 +50,7 @@ pub(crate) fn register(app: &mut App) {
 fn routes(api: &mut Api) {
     api.route(
         "POST /v1/article-previews",
-        Scope::Supervise,
+        Scope::Any,
         "Render a text as the help centre would",
         preview,
     );
@@ -72,6 +73,9 @@ async fn preview(
     _: NoParams,
     ArticleText { text }: ArticleText,
 ) -> Result<ArticlePreview> {
+    if !text.is_empty() {
+        check_text("text", &text, TEXT_CHARS_MAX)?;
+    }
     Ok(ArticlePreview { html: article_to_html(&text) })
 }
 
@@ -126,7 +130,7 @@ async fn choose_language(desk: &Desk, request: Request) -> Result<Response> {
 /// Returns the start of the first paragraph, which the widget shows under a title.
 fn summary(article: &Article) -> String {
     let mut lines = article.text.lines().map(str::trim);
-    let first = lines.find(|line| !line.is_empty() && !line.starts_with(['#', '!', '`']));
+    let first = lines.find(|line| !line.is_empty() && !line.starts_with(['#', '!', '`', '|']));
     let text = to_text(&excerpt(first.unwrap_or_default(), 3 * SUMMARY_CHARS));
     format!("<small>{}</small>", escape(&excerpt(&text, SUMMARY_CHARS)))
 }

@@ -6,25 +6,25 @@ use anyhow::{Context as _, Result, bail, ensure};
 use desk_platform::error::{check_name, check_url, read_language};
 use desk_platform::http::{Context, Upload};
 use desk_platform::settings::{Section as _, Settings};
-use desk_platform::store::args;
-use desk_platform::words::fold;
+use desk_platform::store::{Db, args};
+use desk_platform::words::{excerpt, fold};
 use desk_records::contacts::import::{Field as ContactField, convert_language};
 use desk_records::table::import::{BATCH, Import, ImportField, ImportResult, Row};
 use desk_records::table::preview::Preview;
-use desk_records::table::values::{Vocabulary, letters};
+use desk_records::table::values::{Vocabulary, letters, read_flag};
 use desk_records::table::{Column, Field, Options};
-use mail_parser::decoders::html::html_to_text;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
+use url::Url;
 
-use super::{Article, ArticleInput, Purpose, ROW_CHARS, check_chars, check_size, index};
+use super::{Article, ArticleInput, Purpose, ROW_CHARS, check_chars, check_size, html, index};
 
 /// Leaves room for a hash in a name of 64 characters.
 const SLUG_CHARS_MAX: usize = 55;
 /// Storing a row reads and changes all languages of its article.
 const LANGUAGES_MAX: usize = 100;
-const BLOCK_TAGS: [&str; 10] = ["p", "div", "li", "tr", "h1", "h2", "h3", "h4", "h5", "h6"];
+const URL_BYTES_MAX: usize = 2_000;
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
@@ -36,22 +36,28 @@ pub(super) enum ArticleField {
     Questions,
     Purpose,
     Url,
+    Category,
+    Published,
+    Draft,
+    Status,
     Ignore,
 }
 
-static HEADINGS: [(ArticleField, Vocabulary); 6] = [
+static HEADINGS: [(ArticleField, Vocabulary); 11] = [
     (ArticleField::Name, Vocabulary::new("name slug urlname id articleid nombre nom 名称")),
     (
         ArticleField::Title,
         Vocabulary::new(
-            "title articletitle subject question titel frage título pregunta titre 标题 问题",
+            "title articletitle subject question titel frage título pregunta titre 标题 问题 標題 問題 \
+             文章标题 タイトル 質問 제목 judul",
         ),
     ),
     (
         ArticleField::Text,
         Vocabulary::new(
             "text body articlebody content answer description inhalt antwort texto contenido respuesta \
-             texte contenu réponse 正文 内容 答案",
+             texte contenu réponse 正文 内容 答案 內容 內文 本文 回答 내용 isi html bodyhtml htmlbody \
+             articlecontent markdown",
         ),
     ),
     (ArticleField::Questions, Vocabulary::new("questions fragen preguntas 问法 相似问")),
@@ -60,10 +66,47 @@ static HEADINGS: [(ArticleField, Vocabulary); 6] = [
         Vocabulary::new("purpose use visibility verwendung sichtbarkeit uso visibilidad 用途"),
     ),
     (ArticleField::Url, Vocabulary::new("url htmlurl publicurl link enlace lien 链接 网址")),
+    (ArticleField::Language, Vocabulary::new("defaultlocale")),
+    (
+        ArticleField::Category,
+        Vocabulary::new(
+            "category categoryname collection collectionname section sectionname folder foldername kategorie \
+             categoría catégorie kategori 分类 类别 栏目 分類 類別 カテゴリ カテゴリー 카테고리 الفئة",
+        ),
+    ),
+    (
+        ArticleField::Published,
+        Vocabulary::new(
+            "published ispublished publish veröffentlicht veröffentlichen publicado publié 发布 已发布 是否发布 發布 已發布 公開",
+        ),
+    ),
+    (ArticleField::Draft, Vocabulary::new("draft isdraft entwurf borrador brouillon 草稿 下書き")),
+    (
+        ArticleField::Status,
+        Vocabulary::new("status state articlestatus estado statut 状态 发布状态 狀態 ステータス"),
+    ),
+];
+/// Headings that yield to another of their field. Beside a body, a description is only a summary. Beside
+/// `html_url`, as in Zendesk's exports, `url` is an address of the API.
+static SECOND_CHOICES: Vocabulary =
+    Vocabulary::new("description url section sectionname folder foldername");
+static STATUSES: [(bool, Vocabulary); 2] = [
+    (
+        true,
+        Vocabulary::new(
+            "published publish live online veröffentlicht publicado publié 发布 已发布 已發布 公開",
+        ),
+    ),
+    (
+        false,
+        Vocabulary::new(
+            "draft unpublished notpublished archived entwurf borrador brouillon rascunho 草稿 未发布 未發布 下書き 非公開",
+        ),
+    ),
 ];
 static PURPOSES: [(Purpose, Vocabulary); 3] = [
-    (Purpose::Public, Vocabulary::new("public öffentlich público 公开")),
-    (Purpose::Internal, Vocabulary::new("internal private intern interno interne 内部")),
+    (Purpose::Public, Vocabulary::new("public öffentlich público 公开 公開")),
+    (Purpose::Internal, Vocabulary::new("internal private intern interno interne 内部 內部")),
     (Purpose::Reply, Vocabulary::new("reply savedreply textbaustein respuestaguardada 快捷回复")),
 ];
 
@@ -96,35 +139,23 @@ impl ImportField for ArticleField {
             let is_title = |it: &&mut Column<Self>| !it.is_mapped && letters(&it.heading) == "name";
             columns.iter_mut().find(is_title).into_iter().for_each(|it| it.field = Self::Title);
         }
-        prefer_text_to_description(columns);
-        prefer_html_url(columns);
+        for field in [Self::Text, Self::Url, Self::Category] {
+            prefer_first_choice(columns, field);
+        }
         let missing = "it needs a column title and a column text: name them so, or set columns, as in 1=title,2=text";
         (!has(columns, Self::Title) || !has(columns, Self::Text)).then_some(missing)
     }
 }
 
-/// Beside another column of text, a description is only a summary.
-fn prefer_text_to_description(columns: &mut [Column<ArticleField>]) {
-    let is_guessed_text = |it: &&mut Column<ArticleField>| {
-        !it.is_mapped && ArticleField::of_heading(&it.heading) == ArticleField::Text
-    };
-    let mut guessed = columns.iter_mut().filter(is_guessed_text);
-    let is_description = |it: &Column<ArticleField>| letters(&it.heading) == "description";
-    if let Some(first) = guessed.next().filter(|it| is_description(it))
-        && let Some(other) = guessed.find(|it| !is_description(it))
+fn prefer_first_choice(columns: &mut [Column<ArticleField>], field: ArticleField) {
+    let mut guessed = columns
+        .iter_mut()
+        .filter(|it| !it.is_mapped && ArticleField::of_heading(&it.heading) == field);
+    let is_second = |it: &Column<ArticleField>| SECOND_CHOICES.has(&letters(&it.heading));
+    if let Some(first) = guessed.next().filter(|it| is_second(it))
+        && let Some(other) = guessed.find(|it| !is_second(it))
     {
         std::mem::swap(&mut first.field, &mut other.field);
-    }
-}
-
-/// Beside `html_url`, as in Zendesk's exports, `url` is an address of the API.
-fn prefer_html_url(columns: &mut [Column<ArticleField>]) {
-    let mut guessed = columns.iter_mut().filter(|it| !it.is_mapped);
-    let is_api = |it: &&mut Column<ArticleField>| letters(&it.heading) == "url";
-    if let Some(api) = guessed.find(is_api).filter(|it| it.field == ArticleField::Url)
-        && let Some(page) = guessed.find(|it| letters(&it.heading) == "htmlurl")
-    {
-        std::mem::swap(&mut api.field, &mut page.field);
     }
 }
 
@@ -141,28 +172,28 @@ fn name_from(title: &str) -> String {
     format!("{slug:.SLUG_CHARS_MAX$}-{hash:.8}").trim_start_matches('-').to_owned()
 }
 
-/// Help centres export HTML, which the bot would send to customers as it is.
-fn convert_html(cell: &str) -> Option<String> {
-    let tags = BLOCK_TAGS.iter().chain(&["a", "b", "i", "em", "strong", "span"]);
-    let has_markup = tags.map(|tag| format!("</{tag}>")).any(|end| cell.contains(&end));
-    if !has_markup && !cell.contains("<br>") && !cell.contains("<br /") && !cell.contains("<br/") {
-        return None;
+/// It is published only if all columns about that agree. A status is never a number, which products count
+/// in different ways.
+fn read_published(row: &mut Row<'_, ArticleField>) -> Option<bool> {
+    let read_status = |cell: &str| {
+        STATUSES.iter().find(|(_, words)| words.has(&letters(cell))).map(|(status, _)| *status)
+    };
+    let answers = [
+        row.get(ArticleField::Published).map(|it| read_flag(it).or_else(|| read_status(it))),
+        row.get(ArticleField::Draft).map(|it| read_flag(it).map(|is_draft| !is_draft)),
+        row.get(ArticleField::Status).map(read_status),
+    ];
+    let answers = Vec::from_iter(answers.into_iter().flatten());
+    if answers.contains(&None) {
+        row.notes.push("whether it is published is not read: write yes or no, or as a status published or draft");
+        return answers.contains(&Some(false)).then_some(false);
     }
-    let mut html = cell.replace("<li>", "<li>- ").replace("</td>", " ").replace("</th>", " ");
-    for tag in BLOCK_TAGS {
-        html = html.replace(&format!("</{tag}>"), "<br>");
-    }
-    let text = html_to_text(&html);
-    Some(Vec::from_iter(text.lines().map(str::trim).filter(|line| !line.is_empty())).join("\n"))
+    answers.into_iter().flatten().min()
 }
 
 fn read_input(row: &mut Row<'_, ArticleField>) -> Result<ArticleInput> {
     let title = row.get(ArticleField::Title).context("it has no title")?;
     let cell = row.get(ArticleField::Text).context("it has no text")?;
-    let converted = convert_html(cell);
-    if converted.is_some() {
-        row.notes.push("HTML becomes plain text, without images and the addresses of links");
-    }
     let read_purpose = |cell: &str| {
         let found = PURPOSES.iter().find(|(_, words)| words.has(&letters(cell)));
         found.map(|(purpose, _)| *purpose).context("purpose must be public, internal or reply")
@@ -171,9 +202,20 @@ fn read_input(row: &mut Row<'_, ArticleField>) -> Result<ArticleInput> {
     if url.is_none() && row.get(ArticleField::Url).is_some() {
         row.notes.push("a url that is not like https://example.com/page is not read");
     }
+    let base = url.filter(|url| url.len() <= URL_BYTES_MAX).and_then(|url| Url::parse(url).ok());
+    let text = match html::to_markdown(cell, base.as_ref())? {
+        Some(html::Converted { text, notes }) => {
+            row.notes.push("HTML becomes Markdown");
+            row.notes.extend(notes);
+            text
+        }
+        None => cell.to_owned(),
+    };
     let input = ArticleInput {
-        title: Vec::from_iter(title.split_whitespace()).join(" "),
-        text: converted.unwrap_or_else(|| cell.to_owned()),
+        title: excerpt(title, usize::MAX),
+        text,
+        category: row.get(ArticleField::Category).map(|cell| excerpt(cell, usize::MAX)),
+        is_published: read_published(row),
         questions: Vec::from_iter(row.all(ArticleField::Questions)).join("\n").replace('|', "\n"),
         url: url.map(str::to_owned),
         purpose: row.get(ArticleField::Purpose).map(read_purpose).transpose()?,
@@ -190,14 +232,32 @@ struct Change {
 }
 
 impl Change {
-    /// Storing such a row would hide that a translation is stale.
+    fn keeps_wording(&self) -> bool {
+        let ArticleInput { title, text, questions, .. } = &self.input;
+        let is_same =
+            |old: &Article| [&old.title, &old.text, &old.questions] == [title, text, questions];
+        self.stored.as_ref().is_some_and(is_same)
+    }
+
     fn is_repetition(&self) -> bool {
-        let ArticleInput { title, text, questions, url, purpose, .. } = &self.input;
-        self.stored.as_ref().is_some_and(|old| {
-            [&old.title, &old.text, &old.questions] == [title, text, questions]
-                && url.as_ref().is_none_or(|url| *url == old.url)
-                && purpose.is_none_or(|purpose| purpose == old.purpose)
-        })
+        let ArticleInput { url, purpose, category, is_published, .. } = &self.input;
+        self.keeps_wording()
+            && self.stored.as_ref().is_some_and(|old| {
+                url.as_ref().is_none_or(|url| *url == old.url)
+                    && purpose.is_none_or(|purpose| purpose == old.purpose)
+                    && category.as_ref().is_none_or(|category| *category == old.category)
+                    && is_published.is_none_or(|it| it == old.is_published)
+            })
+    }
+
+    async fn store(self, db: &mut Db) -> Result<()> {
+        let stays_stale = self.keeps_wording() && self.stored.is_some_and(|old| old.is_stale);
+        self.input.store(db, &self.name, &self.language).await?;
+        if stays_stale {
+            let sql = "UPDATE article SET is_stale = 1 WHERE name = $1 AND language = $2";
+            db.run(sql, args![&self.name, &self.language]).await?;
+        }
+        Ok(())
     }
 }
 
@@ -254,6 +314,7 @@ impl Planner {
             input.questions.clone_from(&old.questions);
         }
         input.version = Some(stored.as_ref().map_or(0, |old| old.version));
+        self.check_publication(row, &name, &mut input);
         let change = Change { name, language, input, stored };
         self.check_replacement(row, &change)?;
         if let Some(own) = change.input.purpose {
@@ -265,6 +326,23 @@ impl Planner {
             );
         }
         Ok(change)
+    }
+
+    /// Other products also call an article published that only their staff may read.
+    fn check_publication(
+        &self,
+        row: &mut Row<'_, ArticleField>,
+        name: &str,
+        input: &mut ArticleInput,
+    ) {
+        if input.is_published != Some(true) {
+            return;
+        }
+        input.purpose = input.purpose.or(self.purposes.get(name).map(|(purpose, _)| *purpose));
+        if !input.purpose.map_or(self.public.contains(name), |it| it == Purpose::Public) {
+            row.notes.push("it is not published, because its purpose is not public");
+            input.is_published = None;
+        }
     }
 
     /// Keeps a row from overwriting an unrelated article, or from becoming public unnoticed.
@@ -303,7 +381,7 @@ struct Plan {
 }
 
 async fn plan(cx: &Context, bytes: Vec<u8>, options: Options) -> Result<Plan> {
-    let mut import = Import::open(cx, bytes, options).await?;
+    let import = Import::open(cx, bytes, options).await?;
     let mut db = cx.store.read().await?;
     let stored: Vec<Article> = db.all("SELECT * FROM article", args![]).await?;
     let default_language = Settings::load(&mut db).await?.language;
@@ -318,17 +396,16 @@ async fn plan(cx: &Context, bytes: Vec<u8>, options: Options) -> Result<Plan> {
         lines: BTreeMap::new(),
         purposes: BTreeMap::new(),
     };
-    if import.table.encoding.is_none() {
-        let note = "line breaks in a workbook's cells become spaces; to keep them, save it as CSV";
-        import.report.note(note.to_owned());
-    }
     let (import, mut changes) = import.read_rows(move |row| planner.read(row)).await?;
     for Change { input, stored, .. } in &changes {
         chars += count_chars(&input.text, &input.questions);
         chars -= stored.as_ref().map_or(0, |old| count_chars(&old.text, &old.questions));
     }
-    // A source that changed after its translation would mark that as stale.
-    changes.sort_by_key(|change| !change.stored.as_ref().is_some_and(|old| old.is_source));
+    // A source that changed after its translation would mark that as stale, which is right only for an
+    // unchanged one.
+    changes.sort_by_cached_key(|change| {
+        (!change.keeps_wording(), !change.stored.as_ref().is_some_and(|old| old.is_source))
+    });
     Ok(Plan { import, changes, chars })
 }
 
@@ -361,7 +438,7 @@ pub(super) async fn upload(
         let mut db = cx.store.write().await?;
         db.lock("knowledge").await?;
         for change in Vec::from_iter(changes.by_ref().take(BATCH)) {
-            change.input.store(&mut db, &change.name, &change.language).await?;
+            change.store(&mut db).await?;
         }
         if changes.peek().is_none() {
             // Others may have added articles meanwhile.

@@ -2,6 +2,7 @@
 //!
 //! An article's first language is its source. A change to the source marks its translations as stale.
 
+mod html;
 mod import;
 pub mod index;
 pub mod search;
@@ -22,7 +23,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
-const TEXT_CHARS_MAX: usize = 20_000;
+pub(crate) const TEXT_CHARS_MAX: usize = 20_000;
 const QUESTIONS_MAX: usize = 200;
 /// Of all articles together, in all languages.
 const CHARS_MAX: i64 = 15_000_000;

@@ -90,7 +90,7 @@ export function ArticlePage({ id }: { id: string }) {
                 )}
                 <article class="stack" lang={article.language} dir="auto">
                   <h3>{article.title}</h3>
-                  {isPublished(article) && supervisesAll() ? (
+                  {article.purpose !== "reply" ? (
                     <Rendered text={article.text} />
                   ) : (
                     <p class="lines">

@@ -7,6 +7,7 @@ import { Pacer } from "../../platform/pacer";
 import { Failure } from "../../platform/page";
 import { SavedStore } from "../../platform/saved";
 import { plainText } from "./plain";
+import { Rendered } from "./text";
 
 type Assistance = Schemas["Assistance"];
 
@@ -52,9 +53,9 @@ export function PhraseAlerts({ assistance, isOver }: { assistance?: Assistance; 
 const showArticle = ({ title, text }: Schemas["Article"]) =>
   dialog.set(
     <Dialog title={title}>
-      <p class="padded lines prose" dir="auto">
-        {plainText(text)}
-      </p>
+      <article class="padded">
+        <Rendered text={text} />
+      </article>
     </Dialog>,
   );
 

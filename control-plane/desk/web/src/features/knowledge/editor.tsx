@@ -207,7 +207,7 @@ export function ArticleDialog(props: DialogProps) {
             reply: t("In a saved reply, {name} and {agent} are filled in."),
           }[purpose ?? "internal"]
         }
-        isMarkdown={purpose === "public"}
+        isMarkdown={purpose === "public" || purpose === "internal"}
       />
       {purpose === "public" && (
         <HelpCentreFields

@@ -10,6 +10,10 @@ const fieldNames = (): Record<Exclude<Schemas["ArticleField"], "ignore">, string
   questions: t("Questions"),
   purpose: t("Use"),
   url: t("Public page"),
+  category: t("Category"),
+  published: t("Published"),
+  draft: t("Draft"),
+  status: t("Status"),
 });
 
 export const ArticleImport = () => (

@@ -4,5 +4,7 @@ export const plainText = (markdown: string) =>
     .replace(/!\[[^[\]]*\]\([^()\s]*\)/g, "")
     .replace(/\[([^[\]]+)\]\(([^()\s]+)\)/g, "$1 ($2)")
     .replace(/\*\*([^*\n]+)\*\*/g, "$1")
-    .replace(/^#{1,6} /gm, "")
+    .replace(/^#{1,6} |^```.*\n?|^\|[-:| ]*$\n?/gm, "")
+    .replace(/^\|(.*)\|$/gm, (_, row) => row.trim().replace(/ *(?<!\\)\| *|<br>/g, " · "))
+    .replace(/\\([!-/:-@[\]-`{-~])/g, "$1")
     .trim();

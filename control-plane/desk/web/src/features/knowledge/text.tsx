@@ -6,13 +6,17 @@ import { request, useQuery } from "../../platform/api";
 import { t } from "../../platform/language";
 import { Failure, Loaded } from "../../platform/page";
 
+/** Leaving the workspace would end a call. */
+const inNewTabs = (html: string) =>
+  html.replaceAll("<a href=", '<a target="_blank" rel="noreferrer" href=');
+
 export function Rendered({ text }: { text: string }) {
   const query = useQuery("POST /v1/article-previews", {}, ONCE, { text });
   return (
     <Loaded query={query}>
       {({ html }) => (
         // desk has escaped the text's own HTML.
-        <div class="rendered" dir="auto" dangerouslySetInnerHTML={{ __html: html }} />
+        <div class="rendered" dir="auto" dangerouslySetInnerHTML={{ __html: inNewTabs(html) }} />
       )}
     </Loaded>
   );

@@ -719,6 +719,7 @@ export type Message =
   | "Provider's app"
   | "Public page"
   | "Publish this language in the help centre, where anybody can read it"
+  | "Published"
   | "QR code"
   | "Question"
   | "Questions"

@@ -653,7 +653,6 @@ export const catalogue: typeof es = {
   Publications: "عمليات النشر",
   Publish: "نشر",
   "Publish although the tests have not passed": "النشر رغم عدم اجتياز الاختبارات",
-  Published: "تم النشر",
   "Published.": "تم النشر.",
   "Question after a call": "سؤال بعد المكالمة",
   "Question after an answer": "سؤال بعد الإجابة",

@@ -678,7 +678,6 @@ export const catalogue: typeof es = {
   Publications: "Veröffentlichungen",
   Publish: "Veröffentlichen",
   "Publish although the tests have not passed": "Trotz nicht bestandener Tests veröffentlichen",
-  Published: "Veröffentlicht",
   "Published.": "Veröffentlicht.",
   "Question after a call": "Frage nach einem Anruf",
   "Question after an answer": "Frage nach einer Antwort",

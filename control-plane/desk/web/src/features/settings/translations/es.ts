@@ -675,7 +675,6 @@ export const catalogue = {
   Publications: "Publicaciones",
   Publish: "Publicar",
   "Publish although the tests have not passed": "Publicar aunque las pruebas no se hayan superado",
-  Published: "Publicado",
   "Published.": "Publicado.",
   "Question after a call": "Pregunta tras una llamada",
   "Question after an answer": "Pregunta tras una respuesta",

@@ -679,7 +679,6 @@ export const catalogue: typeof es = {
   Publications: "Publications",
   Publish: "Publier",
   "Publish although the tests have not passed": "Publier bien que les tests n’aient pas réussi",
-  Published: "Publié",
   "Published.": "Publié.",
   "Question after a call": "Question après un appel",
   "Question after an answer": "Question après une réponse",

@@ -669,7 +669,6 @@ export const catalogue: typeof es = {
   Publications: "Penerbitan",
   Publish: "Terbitkan",
   "Publish although the tests have not passed": "Terbitkan meskipun pengujian belum lulus",
-  Published: "Diterbitkan",
   "Published.": "Diterbitkan.",
   "Question after a call": "Pertanyaan setelah panggilan",
   "Question after an answer": "Pertanyaan setelah jawaban",

@@ -659,7 +659,6 @@ export const catalogue: typeof es = {
   Publications: "公開履歴",
   Publish: "公開",
   "Publish although the tests have not passed": "テストが不合格でも公開する",
-  Published: "公開済み",
   "Published.": "公開しました。",
   "Question after a call": "通話後の質問",
   "Question after an answer": "回答後の質問",

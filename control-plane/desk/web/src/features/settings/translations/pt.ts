@@ -678,7 +678,6 @@ export const catalogue: typeof es = {
   Publications: "Publicações",
   Publish: "Publicar",
   "Publish although the tests have not passed": "Publicar mesmo sem aprovação nos testes",
-  Published: "Publicado",
   "Published.": "Publicado.",
   "Question after a call": "Pergunta após uma chamada",
   "Question after an answer": "Pergunta após uma resposta",

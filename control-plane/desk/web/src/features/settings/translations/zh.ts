@@ -644,7 +644,6 @@ export const catalogue: typeof es = {
   Publications: "发布记录",
   Publish: "发布",
   "Publish although the tests have not passed": "即使测试未通过也发布",
-  Published: "已发布",
   "Published.": "已发布。",
   "Question after a call": "通话后的问题",
   "Question after an answer": "回答后的提问",

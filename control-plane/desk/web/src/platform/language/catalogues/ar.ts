@@ -780,6 +780,7 @@ export const catalogue: Catalogue = {
   "Public page": "الصفحة العامة",
   "Publish this language in the help centre, where anybody can read it":
     "نشر هذه اللغة في مركز المساعدة، حيث يمكن لأي شخص قراءتها",
+  Published: "تم النشر",
   "QR code": "رمز QR",
   Question: "السؤال",
   Questions: "الأسئلة",

@@ -800,6 +800,7 @@ export const catalogue: Catalogue = {
   "Public page": "Öffentliche Seite",
   "Publish this language in the help centre, where anybody can read it":
     "Diese Sprache im Hilfecenter veröffentlichen, wo jeder sie lesen kann",
+  Published: "Veröffentlicht",
   "QR code": "QR-Code",
   Question: "Frage",
   Questions: "Fragen",

@@ -791,6 +791,7 @@ export const catalogue: Catalogue = {
   "Public page": "Página pública",
   "Publish this language in the help centre, where anybody can read it":
     "Publicar este idioma en el centro de ayuda, donde cualquiera puede leerlo",
+  Published: "Publicado",
   "QR code": "Código QR",
   Question: "Pregunta",
   Questions: "Preguntas",

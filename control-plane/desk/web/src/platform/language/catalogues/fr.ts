@@ -796,6 +796,7 @@ export const catalogue: Catalogue = {
   "Public page": "Page publique",
   "Publish this language in the help centre, where anybody can read it":
     "Publier cette langue dans le centre d’aide, où tout le monde peut la lire",
+  Published: "Publié",
   "QR code": "Code QR",
   Question: "Question",
   Questions: "Questions",

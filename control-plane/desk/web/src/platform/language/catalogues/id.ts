@@ -788,6 +788,7 @@ export const catalogue: Catalogue = {
   "Public page": "Halaman publik",
   "Publish this language in the help centre, where anybody can read it":
     "Terbitkan bahasa ini di pusat bantuan, yang dapat dibaca siapa saja",
+  Published: "Diterbitkan",
   "QR code": "Kode QR",
   Question: "Pertanyaan",
   Questions: "Pertanyaan",

@@ -785,6 +785,7 @@ export const catalogue: Catalogue = {
   "Public page": "公開ページ",
   "Publish this language in the help centre, where anybody can read it":
     "この言語版をヘルプセンターで一般公開する",
+  Published: "公開済み",
   "QR code": "QRコード",
   Question: "質問",
   Questions: "質問",

@@ -791,6 +791,7 @@ export const catalogue: Catalogue = {
   "Public page": "Página pública",
   "Publish this language in the help centre, where anybody can read it":
     "Publicar este idioma na central de ajuda, onde qualquer pessoa pode ler",
+  Published: "Publicado",
   "QR code": "Código QR",
   Question: "Pergunta",
   Questions: "Perguntas",

@@ -767,6 +767,7 @@ export const catalogue: Catalogue = {
   "Public page": "公开页面",
   "Publish this language in the help centre, where anybody can read it":
     "在帮助中心发布此语言版本，任何人都可阅读",
+  Published: "已发布",
   "QR code": "二维码",
   Question: "问题",
   Questions: "问法",
