@@ -103,3 +103,6 @@ CREATE INDEX file_changed ON file (changed_at);
 CREATE INDEX file_upload ON file (upload);
 CREATE TABLE file_piece (id TEXT PRIMARY KEY, upload TEXT NOT NULL, created_at BIGINT NOT NULL, content BYTEA NOT NULL);
 CREATE INDEX file_piece_upload ON file_piece (upload);
+
+-- What people see in place of an object's id. The row's id is KIND/OBJECT.
+CREATE TABLE display_name (id TEXT PRIMARY KEY, kind TEXT NOT NULL, object TEXT NOT NULL, name TEXT NOT NULL);

@@ -28,6 +28,7 @@ pub mod language;
 pub mod maintenance;
 pub mod markdown;
 pub mod mesh;
+pub mod names;
 pub mod packs;
 pub mod phrases;
 pub mod quota;
@@ -76,6 +77,7 @@ pub fn register(app: &mut App) {
     app.routes(documents::routes);
     forms::register(app);
     revisions::register(app);
+    names::register(app);
     engines::register(app);
     app.checks(virus_scan::checks);
     app.folder(Treatment::Retained, (audit::COPY_FOLDER, Restore::Excluded, Lifetime::Capped));

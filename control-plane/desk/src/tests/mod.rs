@@ -72,6 +72,7 @@ mod markets;
 mod mesh_tokens;
 mod message_kinds;
 mod mutations;
+mod names;
 mod oauth;
 mod older_instance;
 mod outbox;

@@ -217,7 +217,7 @@ async fn every_result_has_a_figure_and_after_hours_callers_are_listed(site: Site
     calls.into_iter().for_each(|(name, count)| total[format!("calls_{name}")] = count);
     let text = site.api.ask(&format!("GET /v1/report.csv?{}", first_hour())).await.text();
     let [head, row] = Vec::from_iter(text.lines())[..] else { panic!("{text}") };
-    let cells = head.split(',').zip(row.split(',')).skip(1);
+    let cells = head.split(',').zip(row.split(',')).skip(1).filter(|it| it.0 != "queue_name");
     let exported =
         cells.map(|(name, cell)| (name, serde_json::from_str(cell).unwrap_or(Value::Null)));
     assert_eq!(Value::from_iter(exported), total);

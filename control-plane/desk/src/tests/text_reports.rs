@@ -69,7 +69,8 @@ async fn conversations_that_are_taken_and_answered_are_not_abandoned(site: Site)
     assert_eq!(hour, json!(["support", "chat", "api", 150, 150, 150]));
     let export = site.api.ask(&format!("GET /v1/tickets.csv?{query}")).await.text();
     assert_eq!(export.lines().count(), 151);
-    let first = export.lines().find(|line| line.ends_with(&format!("{},,0", ids[0]))).unwrap();
+    let first =
+        export.lines().find(|line| line.ends_with(&format!("{},,0,support", ids[0]))).unwrap();
     assert!(first.contains(",answered,,anna,") && first.contains(",150000,0,0,"), "{first}");
 }
 
@@ -174,7 +175,7 @@ async fn lists_exports_and_demand_agree_with_the_report(site: Site) {
     }
     let export = site.api.ask(&format!("GET /v1/report.csv?{query}")).await.text();
     let [head, row] = Vec::from_iter(export.lines())[..] else { panic!("{export}") };
-    let cells = head.split(',').zip(row.split(',')).skip(1);
+    let cells = head.split(',').zip(row.split(',')).skip(1).filter(|it| it.0 != "queue_name");
     let exported =
         cells.map(|(name, cell)| (name, serde_json::from_str(cell).unwrap_or(Value::Null)));
     assert_eq!(Value::from_iter(exported), total);

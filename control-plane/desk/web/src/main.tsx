@@ -26,6 +26,7 @@ import { can, loadMe, me, request, type Schemas } from "./platform/api";
 import { Boundary } from "./platform/boundary";
 import { t } from "./platform/language";
 import { lazyPages } from "./platform/lazy";
+import { displayNames, NameLoader } from "./platform/names";
 import { Sidebar } from "./platform/navigation";
 import { showError } from "./platform/page";
 import type { Routes, Section } from "./platform/routes";
@@ -165,17 +166,21 @@ function Session() {
 }
 
 /** The phone is outside of all that can fail or go away, so a call always has its controls. */
-const App = () => (
-  <div class="desk">
-    <Boundary fallback={showError}>
-      <Session />
-    </Boundary>
-    {!isTestCaller && <Softphone />}
-    <Boundary fallback={(_, retry) => <DialogFailure retry={retry} />}>
-      <OpenDialog />
-    </Boundary>
-  </div>
-);
+function App() {
+  useStore(displayNames);
+  return (
+    <div class="desk">
+      <NameLoader />
+      <Boundary fallback={showError}>
+        <Session />
+      </Boundary>
+      {!isTestCaller && <Softphone />}
+      <Boundary fallback={(_, retry) => <DialogFailure retry={retry} />}>
+        <OpenDialog />
+      </Boundary>
+    </div>
+  );
+}
 
 /** Reads the login link in the address, if there is one, and finds out who is logged in. */
 async function start() {

@@ -6,6 +6,7 @@ import { diff } from "../src/features/settings/editor/diff";
 import { describeChanges } from "../src/features/settings/editor/differences";
 import { findChoice, findSpec } from "../src/features/settings/form/fields";
 import { LAYOUTS } from "../src/features/settings/form/layouts";
+import { qingming, readLunar, writeLunar } from "../src/features/settings/form/lunar";
 import {
   asList,
   asValues,
@@ -58,6 +59,28 @@ function problemsOf(shape: Shape, names: string[]): string[] {
     findSpec([...names, key]) ? problemsOf(member, [...names, key]) : `${name}.${key} has no label`,
   );
 }
+
+test("lunar dates are written as they were read, and others are left to their own controls", () => {
+  for (const text of ["chinese 12-30..01-03", "chinese 08-15", "hijri 09-01..09-30"]) {
+    const days = readLunar(text);
+    assert.equal(days && writeLunar(days), text);
+  }
+  for (const text of ["12-25", "hijri 1448-09-01", ""]) assert.equal(readLunar(text), undefined);
+});
+
+test("Qingming falls on 4 or 5 April", () => {
+  const days = [2019, 2020, 2021, 2022, 2023, 2024, 2025, 2026].map((it) => qingming(it).at(-1));
+  assert.equal(days.join(""), "54455445");
+});
+
+test("a new menu speaks the names of its queues", () => {
+  const site = { queues: ["queue-0a1b2c3d", "sales"], voicemail: "" };
+  const { steps } = starterMenu(["zh"], { ...site, names: { "queue-0a1b2c3d": "售后" } });
+  const start = asValues(asValues(steps).start);
+  assert.deepEqual(start.say, { zh: "售后请按1。 销售咨询请按2。" });
+  assert.deepEqual(start.keys, { 1: "to-1", 2: "to-sales" });
+  assert.equal(findUntranslated(["售后请按1。", "For 售后, press 1."], ["售后"]), "售后");
+});
 
 // tsc checks that each label has its translations.
 test("every field of every document has a control and a label", () => {

@@ -4,7 +4,7 @@ import "./language.test";
 import "./layers.test";
 import "./live.test";
 import "./mentions.test";
-import "./name.test";
+import "./ids.test";
 import "./order.test";
 import "./phone.test";
 import "./polling.test";

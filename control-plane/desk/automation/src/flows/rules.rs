@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use desk_platform::documents::Document;
 use desk_platform::jobs::{self, Job};
 use desk_platform::maintenance::restored_at;
+use desk_platform::names::{self, Names, Renamed};
 use desk_platform::store::{self, Db, args};
 use desk_platform::words::{has_phrase, words};
 use desk_platform::{App, Desk, MINUTE, Timestamp, template};
@@ -22,7 +23,7 @@ use super::machine::{Memory, Start};
 use super::runner::Runner;
 use super::spec::{Flow, Trigger};
 use super::{DOCUMENT, Run, rule_failures};
-use crate::knowledge::index::VERSION;
+use crate::knowledge::index::{VERSION, invalidate};
 
 /// For each rule in one round.
 const IDLE_BATCH: i64 = 200;
@@ -31,6 +32,7 @@ pub(super) fn register(app: &mut App) {
     app.on(handle_message);
     app.on(handle_closure);
     app.on(handle_overdue);
+    app.on(handle_renaming);
     app.job::<StartRules>();
     app.deadlines(|desk, now| Box::pin(handle_idle(desk, now)));
 }
@@ -54,10 +56,17 @@ async fn load(desk: &Desk, db: &mut Db) -> Result<Arc<Vec<Rule>>> {
     // `desk check` reports a flow that cannot be read.
     let read =
         |Document { name, text, .. }| Some(Rule { name, flow: Flow::parse(&text).ok()?, text });
-    let all = Document::all(db, DOCUMENT).await?.into_iter().filter_map(read);
+    let names = Names::load(db, names::Kind::Flow).await?;
+    let mut documents = Document::all(db, DOCUMENT).await?;
+    documents.sort_by_cached_key(|it| (names.get(&it.name).to_owned(), it.name.clone()));
+    let all = documents.into_iter().filter_map(read);
     let rules = Arc::new(Vec::from_iter(all.filter(|it| it.flow.is_rule() && !it.flow.is_paused)));
     *cache.0.lock().unwrap_or_else(PoisonError::into_inner) = (version, rules.clone());
     Ok(rules)
+}
+
+async fn handle_renaming(desk: &Desk, db: &mut Db, Renamed(kind): &Renamed) -> Result<()> {
+    if *kind == names::Kind::Flow { invalidate(desk, db).await } else { Ok(()) }
 }
 
 /// What a rule's texts are compared with.

@@ -6,6 +6,7 @@ mod html;
 mod import;
 pub mod index;
 pub mod search;
+mod titles;
 
 use anyhow::{Result, ensure};
 use desk_platform::error::{
@@ -148,6 +149,7 @@ pub fn register(app: &mut App) {
 pub fn routes(api: &mut Api) {
     use Scope::{Any, Supervise};
     api.route("GET /v1/articles", Any, "List articles by name, each in one language", list);
+    api.route("GET /v1/article-titles", Supervise, "List the titles of articles", titles::list);
     api.route(
         "GET /v1/articles/{id}",
         Any,

@@ -7,6 +7,7 @@ use anyhow::Result;
 use axum::body::Body;
 use desk_platform::access::users::User;
 use desk_platform::http::{Context, Download, Empty};
+use desk_platform::names::{Kind, Names};
 use desk_platform::{Desk, Timestamp};
 use futures_util::{StreamExt as _, stream};
 use jiff::tz::TimeZone;
@@ -18,7 +19,7 @@ use super::tickets::{self, TicketRow};
 use super::{Group, ReportRow, Selection, build};
 
 const BATCH: i64 = 500;
-const TICKET_COLUMNS: &str = "ticket call_id contact entered_at queue result ended_by agent wait_ms talk_ms hold_ms wrap_ms disposition score direction conversation_id call_result is_warm_transfer";
+const TICKET_COLUMNS: &str = "ticket call_id contact entered_at queue result ended_by agent wait_ms talk_ms hold_ms wrap_ms disposition score direction conversation_id call_result is_warm_transfer queue_name";
 
 fn line(cells: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let cell = |text: &str| {
@@ -52,6 +53,10 @@ async fn user_names(desk: &Desk) -> Result<BTreeMap<String, String>> {
         .into_iter()
         .map(|user| (user.id.to_string(), user.name))
         .collect())
+}
+
+async fn load_names(desk: &Desk, kind: Kind) -> Result<Names> {
+    Names::load(&mut desk.store.read().await?, kind).await
 }
 
 const fn heading(group: Group) -> &'static str {
@@ -102,15 +107,22 @@ pub(super) async fn write_lines(
         _ => BTreeMap::new(),
     };
     let columns = columns(selection);
+    // The first column keeps the id, which programs rely on.
+    let (last_heading, last_names) = match selection.group {
+        Group::Queue => (Some("queue_name"), load_names(desk, Kind::Queue).await?),
+        Group::Channel => (Some("channel_name"), load_names(desk, Kind::Channel).await?),
+        _ => (None, Names::default()),
+    };
     let headings = [heading(selection.group)].into_iter().chain(columns.iter().map(String::as_str));
-    let head = format!("\u{feff}{}", line(headings));
+    let head = format!("\u{feff}{}", line(headings.chain(last_heading)));
     let write = move |row: ReportRow| {
+        let last = last_heading.map(|_| last_names.get(&row.key).to_owned());
         let name = names.get(&row.key);
         let key = row.from.map(|from| local_time(from, &zone)).or(name.cloned()).unwrap_or(row.key);
         let figures = serde_json::to_value(&row.figures)?;
         let cell = |name: &str| find_figure(&figures, name).map(ToString::to_string);
         let cells = columns.iter().map(|name| cell(name).unwrap_or_default());
-        anyhow::Ok(line([key].into_iter().chain(cells)))
+        anyhow::Ok(line([key].into_iter().chain(cells).chain(last)))
     };
     Ok(std::iter::once(Ok(head)).chain(rows.into_iter().map(write)))
 }
@@ -128,6 +140,7 @@ struct TicketExport {
     selection: Selection,
     zone: TimeZone,
     names: BTreeMap<String, String>,
+    queues: Names,
 }
 
 impl TicketExport {
@@ -150,7 +163,8 @@ impl TicketExport {
         let conversation = row.conversation_id.as_deref().unwrap_or_default().to_owned();
         let is_warm_transfer = u8::from(ticket.is_warm_transfer).to_string();
         let last = [row.direction.clone(), conversation, text(&row.call_result), is_warm_transfer];
-        line(start.into_iter().chain(end).chain(times).chain(outcome).chain(last))
+        let queue = [self.queues.get(&ticket.queue).to_owned()];
+        line(start.into_iter().chain(end).chain(times).chain(outcome).chain(last).chain(queue))
     }
 
     /// Returns the lines after a cursor, and the next cursor.
@@ -173,6 +187,7 @@ pub(super) async fn tickets(cx: Context, selection: Selection, _: Empty) -> Resu
     let export = Arc::new(TicketExport {
         zone: selection.zone()?,
         names: user_names(&cx).await?,
+        queues: load_names(&cx, Kind::Queue).await?,
         selection: selection.for_reader(&cx.principal),
         cx,
     });

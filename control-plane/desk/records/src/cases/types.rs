@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
-use desk_platform::error::{check_line, check_name, invalid};
+use desk_platform::error::{check_line, check_name, check_text, invalid};
 use desk_platform::settings::Section;
 use desk_platform::store::Db;
 use desk_platform::{Desk, mesh, preset};
@@ -52,7 +52,10 @@ impl Section for CaseTypes {
             let field = |key: &str| format!("types.{name}.{key}");
             check_line(&field("title"), &kind.title, 100)?;
             kind.fields.iter().try_for_each(|name| check_line(&field("fields"), name, 100))?;
-            kind.statuses.iter().try_for_each(|name| check_name(&field("statuses"), name))?;
+            for status in &kind.statuses {
+                check_text(&field("statuses"), status.trim(), 64)?;
+                check_line(&field("statuses"), status, 64)?;
+            }
             for (key, hours) in
                 [("respond_hours", kind.respond_hours), ("resolve_hours", kind.resolve_hours)]
             {

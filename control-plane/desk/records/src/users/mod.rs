@@ -10,6 +10,7 @@ use anyhow::{Result, bail, ensure};
 use desk_platform::access::users::{User, UserInput, check_room};
 use desk_platform::error::conflict;
 use desk_platform::http::{Api, Context, Upload};
+use desk_platform::names::{self, Names};
 use desk_platform::roles::Scope;
 use desk_platform::store::Db;
 use desk_platform::{App, audit};
@@ -61,6 +62,7 @@ async fn plan(
 ) -> Result<(Import<UserField>, Vec<Change>)> {
     let import = Import::open(cx, bytes, options).await?;
     let users = User::all(&mut cx.store.read().await?).await?;
+    let skills = Names::load(&mut cx.store.read().await?, names::Kind::Skill).await?;
     let administrators = users.iter().filter(|user| user.rights.is_administrator()).count();
     let mut by_address = BTreeMap::from_iter(users.into_iter().map(|it| (it.email.clone(), it)));
     let mut lines = BTreeMap::new();
@@ -71,7 +73,11 @@ async fn plan(
         }
         lines.insert(email.clone(), row.line);
         let stored = by_address.remove(&email);
-        Ok(Change { line: row.line, user: read_user(row, email, stored.as_ref())?, stored })
+        Ok(Change {
+            line: row.line,
+            user: read_user(row, email, stored.as_ref(), &skills)?,
+            stored,
+        })
     });
     let (mut import, mut changes) = read.await?;
     let removed = changes.iter().filter(|change| change.removes_administrator()).count();

@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result, anyhow, ensure};
 use desk_platform::access::users::{Rights, User, UserInput};
 use desk_platform::error::read_email;
+use desk_platform::names::Names;
 use desk_platform::roles::Role;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -125,11 +126,16 @@ fn read_role(text: &str) -> Result<Role> {
 }
 
 /// A space does not separate the level, because `Tier 2` would become the skill `Tier`.
-fn read_skill(text: &str) -> Result<(String, u32)> {
-    let (name, level) = text.split_once([':', '=']).unwrap_or((text, "1"));
+fn read_skill(text: &str, names: &Names) -> Result<(String, u32)> {
+    let (name, level) = text.split_once([':', '：', '=']).unwrap_or((text, "1"));
     let level = level.trim().parse().ok();
     let level = level.with_context(|| format!("the skill {text:.50} must be like billing:80"))?;
-    Ok((name.trim().to_owned(), level))
+    let name = name.trim();
+    let mut ids = names.find_ids(name);
+    let id = ids.next().unwrap_or(name);
+    ensure!(ids.next().is_none(), "several skills have had the name {name:.50}: write the id");
+    ensure!(id.is_ascii(), "there is no skill {name:.50}: add it under Settings, Skills");
+    Ok((id.to_owned(), level))
 }
 
 fn read_switch(row: &Row<'_, UserField>, field: UserField, name: &str) -> Result<Option<bool>> {
@@ -154,6 +160,7 @@ pub(super) fn read_user(
     row: &mut Row<'_, UserField>,
     email: String,
     stored: Option<&User>,
+    skills: &Names,
 ) -> Result<UserInput> {
     let [whole, first, last] = [UserField::Name, UserField::FirstName, UserField::LastName]
         .map(|field| row.get(field).unwrap_or_default());
@@ -172,7 +179,8 @@ pub(super) fn read_user(
     let is_outsourced = read_switch(row, UserField::Outsourced, "outsourced")?;
     let rights = Rights {
         roles: read_list(row, UserField::Roles, read_role)?.unwrap_or_else(|| old.roles.clone()),
-        skills: read_list(row, UserField::Skills, read_skill)?.unwrap_or(old.skills),
+        skills: read_list(row, UserField::Skills, |text| read_skill(text, skills))?
+            .unwrap_or(old.skills),
         dial: read_list(row, UserField::Dial, read_prefix)?.unwrap_or(old.dial),
         is_outsourced: is_outsourced.unwrap_or(old.is_outsourced),
         is_disabled: is_disabled.unwrap_or(old.is_disabled),

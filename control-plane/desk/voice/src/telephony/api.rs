@@ -5,22 +5,16 @@ use desk_platform::error::Refusal;
 use desk_platform::forms::read_values;
 use desk_platform::http::{Api, Context, Done, Empty, NoParams};
 use desk_platform::roles::Scope;
-use desk_platform::{DAY, Timestamp, now};
-use desk_records::hours::BusinessHours;
-use proto::calendar::ParsedCalendar;
 use proto::control::ReadConsistency;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::content::{Content, Kind, parse_calendar, violated};
+use super::content::{Content, Kind};
 use super::control::{self, NO_QUORUM};
-
 use super::snapshot::Snapshot;
 use super::write::{Edit, version_of};
 use super::{history, references};
-
-const PREVIEW_DAYS: u32 = 14;
 
 pub(super) fn routes(api: &mut Api) {
     let scope = Scope::Supervise;
@@ -37,8 +31,6 @@ pub(super) fn routes(api: &mut Api) {
         "Delete a queue, calendar or menu that nothing uses",
         delete,
     );
-    let summary = "Compute when a calendar is open in the next 14 days";
-    api.route("POST /v1/calendar-previews", scope, summary, preview);
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -165,36 +157,4 @@ async fn delete(cx: Context, deletion: Deletion, _: Empty) -> Result<Done> {
     let Deletion { kind, name, version, dry_run } = deletion;
     check_right(&cx, kind)?;
     Edit { kind, name, content: None, version, is_dry_run: dry_run }.save(&cx).await
-}
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct CalendarText {
-    /// TOML.
-    text: String,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct CalendarPreview {
-    is_open: bool,
-    /// The first begins now if it is open.
-    periods: Vec<OpenPeriod>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct OpenPeriod {
-    from: Timestamp,
-    until: Timestamp,
-}
-
-async fn preview(_: Context, _: NoParams, input: CalendarText) -> Result<CalendarPreview> {
-    let calendar = ParsedCalendar::parse(&parse_calendar(&input.text)?);
-    let hours = BusinessHours::from(calendar.map_err(violated)?);
-    let compute = move || {
-        let from = now();
-        let periods = hours.periods(from, from + PREVIEW_DAYS * DAY).into_iter();
-        let periods = periods.map(|[from, until]| OpenPeriod { from, until }).collect();
-        CalendarPreview { is_open: hours.is_open(from), periods }
-    };
-    Ok(tokio::task::spawn_blocking(compute).await?)
 }

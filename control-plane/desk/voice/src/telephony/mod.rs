@@ -6,9 +6,10 @@ mod content;
 mod control;
 mod drafts;
 mod emergency;
-
 mod history;
+mod members;
 mod numbers;
+mod preview;
 mod references;
 mod schemas;
 mod snapshot;
@@ -23,6 +24,8 @@ use self::snapshot::Snapshot;
 
 pub(crate) fn register(app: &mut App) {
     app.routes(api::routes);
+    app.routes(preview::routes);
+    app.routes(members::routes);
     app.routes(numbers::routes);
     app.routes(drafts::routes);
     app.routes(emergency::routes);

@@ -1,10 +1,10 @@
 //! What names a queue or a calendar. The control plane checks only the names inside a centre.
 
 use anyhow::{Result, bail, ensure};
-use desk_platform::Desk;
 use desk_platform::documents::{Document, DocumentKind};
 use desk_platform::error::{conflict, invalid};
 use desk_platform::forms::read_values;
+use desk_platform::{Desk, names};
 use proto::control::{Centre, Menu, MenuStep};
 use serde_json::Value;
 
@@ -68,8 +68,15 @@ pub(super) async fn check_unused(
     kind: Kind,
     name: &str,
 ) -> Result<()> {
-    let users = find_users(desk, snapshot, kind, name).await?.join(", ").replace('/', " ");
+    let users = find_users(desk, snapshot, kind, name).await?;
     if !users.is_empty() {
+        let names = names::load_all(&mut desk.store.read().await?).await?;
+        let show = |key: &String| {
+            let (kind, id) = key.split_once('/').unwrap_or_default();
+            format!("{kind} {}", names.get(key).map_or(id, String::as_str))
+        };
+        let users = Vec::from_iter(users.iter().map(show)).join(", ");
+        let name = names.get(&kind.id(name)).map_or(name, String::as_str);
         let detail = format!("{} {name} is used by {users}", kind.name());
         bail!(conflict("IN_USE", detail, "change those first"));
     }

@@ -83,7 +83,7 @@ impl Edit {
         Ok(())
     }
 
-    async fn check(&self, cx: &Context, snapshot: &Snapshot, stored: Option<&str>) -> Result<()> {
+    pub(super) fn check_writable(&self, snapshot: &Snapshot) -> Result<()> {
         let Self { kind, name, .. } = self;
         ensure!(snapshot.may_write, control::read_only());
         if let Some(set) = snapshot.set_of(*kind, name) {
@@ -91,6 +91,12 @@ impl Edit {
             let fix = format!("change that set's files, or run meshctl apply --release {key}");
             bail!(conflict("IN_SET", format!("it belongs to the set {set}"), &fix));
         }
+        Ok(())
+    }
+
+    async fn check(&self, cx: &Context, snapshot: &Snapshot, stored: Option<&str>) -> Result<()> {
+        let Self { kind, name, .. } = self;
+        self.check_writable(snapshot)?;
         ensure!(stored.is_some() || self.content.is_some(), not_found(kind.name()));
         let is_expected = match self.version.as_deref() {
             None => true,

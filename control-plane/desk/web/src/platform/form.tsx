@@ -139,6 +139,7 @@ interface FieldProps {
   hint?: string;
   type?: string;
   pattern?: string;
+  maxLength?: number;
   required?: boolean;
   autocomplete?: string;
   options?: string[];
@@ -173,17 +174,6 @@ export const Field = ({
     )}
     {hint && <span class="small muted">{hint}</span>}
   </label>
-);
-
-/** The name of an object, which is part of its URL. */
-export const NameField = ({ example }: { example: string }) => (
-  <Field
-    label={t("Name")}
-    name="name"
-    pattern="[\w\-][\w.\-]{0,63}"
-    hint={t("Letters from A to Z, digits and hyphens, such as {0}", example)}
-    required
-  />
 );
 
 export const Choice = (props: {

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use desk_platform::access::users::User;
+use desk_platform::names::{Kind, Names};
 use desk_platform::store::args;
 use desk_platform::{Desk, Timestamp};
 use desk_records::outbox::{Purpose, TextFile, UserMail};
@@ -96,6 +97,9 @@ async fn write_filters(desk: &Desk, selection: &Selection) -> Result<String> {
         None => None,
     };
     let label = db.one("SELECT name FROM label WHERE id = $1", args![&selection.label]).await?;
+    let channels = Names::load(&mut db, Kind::Channel).await?;
+    let queues = Names::load(&mut db, Kind::Queue).await?;
+    let channel = selection.channel_name.as_deref().map(|id| channels.get(id).to_owned());
     let kind = match selection.channel.as_deref() {
         Some("chat") => "Chats and messages",
         Some("email") => "E-mail",
@@ -105,8 +109,8 @@ async fn write_filters(desk: &Desk, selection: &Selection) -> Result<String> {
     let is_in_business_hours =
         selection.has_conversations() && matches!(selection.hours, Hours::Business);
     let filters = [
-        ("Channel", selection.channel_name.clone().or_else(|| Some(kind.to_owned()))),
-        ("Queue", selection.queue.clone()),
+        ("Channel", channel.or_else(|| Some(kind.to_owned()))),
+        ("Queue", selection.queue.as_deref().map(|id| queues.get(id).to_owned())),
         ("Agent", agent.map(|user| user.name).or_else(|| selection.agent.clone())),
         ("Label", label.or_else(|| selection.label.clone())),
         ("Outcome", selection.disposition.clone()),

@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use desk_platform::Timestamp;
 use desk_platform::error::invalid;
+use desk_platform::names::Names;
 use desk_platform::words::fold;
 use desk_records::table::values::{Vocabulary, is_placeholder, letters};
 use desk_records::table::{self, Options, Record, Report, Table};
@@ -157,6 +158,7 @@ pub(super) fn read(
     bytes: &[u8],
     table_options: &Options,
     options: &FileOptions,
+    queues: &Names,
     zone: &TimeZone,
     now: Timestamp,
 ) -> Result<HistoryFile> {
@@ -188,9 +190,10 @@ pub(super) fn read(
         return Ok(HistoryFile { table, volumes, report, problem });
     }
     let mut problem = "it has no rows";
+    let own = [options.queue.as_str(), queues.get(&options.queue)].map(fold);
     for record in table.records() {
         let queue = cells(&table, &record, Field::Queue).next();
-        if record.fault.is_none() && queue.is_some_and(|name| fold(name) != fold(&options.queue)) {
+        if record.fault.is_none() && queue.is_some_and(|name| !own.contains(&fold(name))) {
             report.note_row(record.line, "it is of another queue, and is left out".to_owned());
             problem =
                 "it has only other queues: to import all rows, ignore the column of the queue";

@@ -10,6 +10,7 @@ use anyhow::{Result, ensure};
 use desk_platform::error::{check_name, invalid};
 use desk_platform::http::{Api, Context, Done, Empty, Upload};
 use desk_platform::mesh::client::ask_any;
+use desk_platform::names::{Kind, Names};
 use desk_platform::roles::Scope::Supervise;
 use desk_platform::settings::Section as _;
 use desk_platform::store::{Cell, Db, args, placeholders};
@@ -182,9 +183,10 @@ async fn read_file(
     let zone_name = options.time_zone.as_deref().unwrap_or(&settings.time_zone);
     let zone = proto::hours::time_zone(zone_name).map_err(|why| invalid("", why))?;
     let table_options = options.for_table().with_country(cx).await?;
+    let names = Names::load(&mut cx.store.read().await?, Kind::Queue).await?;
     let now = now();
     let read = move || {
-        let mut file = file::read(&bytes, &table_options, &options, &zone, now)?;
+        let mut file = file::read(&bytes, &table_options, &options, &names, &zone, now)?;
         let length = intervals::find_length(&file.volumes, options.interval_minutes, &zone)?;
         if let Some(minutes) = length.map(|it| it.as_secs() / 60).filter(|minutes| *minutes > 30) {
             file.report.note(format!("each row is spread over {minutes} minutes"));

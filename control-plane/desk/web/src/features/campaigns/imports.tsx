@@ -1,9 +1,10 @@
 import { request } from "../../platform/api";
-import { NameField } from "../../platform/form";
 import { count } from "../../platform/format";
 import { ImportDialog } from "../../platform/import/dialog";
 import { t } from "../../platform/language";
+import { displayName } from "../../platform/names";
 import { contactFieldNames } from "../../records/contacts/import";
+import { findByName, NameInput, newId, storeName } from "../settings/editor/naming";
 
 export const LeadImport = ({ id }: { id: string }) => (
   <ImportDialog
@@ -21,20 +22,27 @@ export const LeadImport = ({ id }: { id: string }) => (
   />
 );
 
-export const ListImport = ({ name }: { name?: string }) => (
+const LIST = "do_not_call_list";
+
+export const ListImport = ({ name, ids }: { name?: string; ids: string[] }) => (
   <ImportDialog
-    title={name ?? t("Upload a list")}
+    title={displayName(LIST, name) || t("Upload a list")}
     hint={t("Each row needs a number. The file replaces the list of this name.")}
     kind="list"
     previewOperation="POST /v1/do-not-call-list-previews"
     fieldNames={contactFieldNames()}
     required={[["phone"]]}
     onImport={async (query, file, { text }) => {
-      const id = name ?? text("name");
+      const typed = text("name").trim() || displayName(LIST, name);
+      const id = name ?? findByName(LIST, typed, ids) ?? newId(LIST, typed, ids);
       const result = await request("PUT /v1/do-not-call-lists/{id}", { ...query, id }, file);
-      return { ...result, summary: t("Numbers on the list {0}: {1}.", id, count(result.numbers)) };
+      await storeName(LIST, id, typed);
+      return {
+        ...result,
+        summary: t("Numbers on the list {0}: {1}.", typed, count(result.numbers)),
+      };
     }}
   >
-    {!name && <NameField example="us-registry-202" />}
+    {!name && <NameInput />}
   </ImportDialog>
 );

@@ -1,4 +1,5 @@
 // All campaigns, and the do-not-call lists that they obey.
+
 import { Button, Card, type Columns, dialog, Empty, Icon, Status, url } from "ui";
 import { LIVE, useAction } from "ui/query";
 import { useParam } from "ui/router";
@@ -7,8 +8,10 @@ import { DangerButton, Field, FormDialog, type Values } from "../../platform/for
 import { count, moment } from "../../platform/format";
 import { t } from "../../platform/language";
 import { ListTable } from "../../platform/list";
+import { displayName, queueName } from "../../platform/names";
 import { Failure, Page } from "../../platform/page";
 import { CampaignEditor } from "../settings/documents";
+import { RenameButton } from "../settings/editor/naming";
 import { ListImport } from "./imports";
 import { abandonment, type Campaign, modeName, stateOf } from "./names";
 
@@ -40,8 +43,10 @@ function RequestDialog() {
 }
 
 function DoNotCallLists() {
+  const query = useQuery("GET /v1/do-not-call-lists", {});
+  const ids = query.data?.items.map(({ id }) => id) ?? [];
   const columns: Columns<Schemas["DoNotCallList"]> = {
-    [t("Name")]: ({ id }) => <b>{id}</b>,
+    [t("Name")]: ({ id }) => <b>{displayName("do_not_call_list", id)}</b>,
     [t("Status")]: ({ problem }) =>
       problem ? (
         <p class="long">
@@ -58,10 +63,16 @@ function DoNotCallLists() {
       const remove = () => request("DELETE /v1/do-not-call-lists/{id}", { id });
       return id === "requests" ? undefined : (
         <span class="row end">
-          <Button onClick={() => dialog.set(<ListImport name={id} />)}>{t("Replace")}</Button>
+          <RenameButton kind="do_not_call_list" {...{ id, ids }} />
+          <Button onClick={() => dialog.set(<ListImport name={id} ids={ids} />)}>
+            {t("Replace")}
+          </Button>
           <DangerButton
             title={t("Delete")}
-            warning={t("The numbers of {0} may then be called.", id)}
+            warning={t(
+              "The numbers of {0} may then be called.",
+              displayName("do_not_call_list", id),
+            )}
             run={remove}
           />
         </span>
@@ -73,7 +84,7 @@ function DoNotCallLists() {
       {can("edit_contacts") && (
         <Button onClick={() => dialog.set(<RequestDialog />)}>{t("Add a number")}</Button>
       )}
-      <Button icon="plus" onClick={() => dialog.set(<ListImport />)}>
+      <Button icon="plus" onClick={() => dialog.set(<ListImport ids={ids} />)}>
         {t("Upload a list")}
       </Button>
     </>
@@ -81,7 +92,7 @@ function DoNotCallLists() {
   return (
     <Card title={t("Do-not-call lists")} tools={tools}>
       <ListTable
-        query={useQuery("GET /v1/do-not-call-lists", {})}
+        query={query}
         label={t("Do-not-call lists")}
         columns={columns}
         empty={<Empty icon="shield" title={t("No number is suppressed")} />}
@@ -95,12 +106,12 @@ function CampaignList() {
   const columns: Columns<Campaign> = {
     [t("Name")]: ({ name }) => (
       <a class="medium" href={url`/campaigns/${name}`}>
-        {name}
+        {displayName("campaign", name)}
       </a>
     ),
     [t("Status")]: (campaign) => <Status {...stateOf(campaign)} />,
     [t("Mode")]: ({ mode }) => modeName(mode),
-    [t("Queue")]: ({ mode, queue }) => (mode === "agentless" ? undefined : queue),
+    [t("Queue")]: ({ mode, queue }) => (mode === "agentless" ? undefined : queueName(queue)),
     [`#${t("Calls today")}`]: ({ today }) => count(today.calls),
     [`#${t("Answered")}`]: ({ today }) => count(today.answered),
     [`#${t("Abandoned")}`]: abandonment,

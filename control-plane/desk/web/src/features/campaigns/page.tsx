@@ -1,4 +1,5 @@
 // One campaign, live.
+
 import { Badge, Callout, Card, type Columns, Empty, Figure, Meter, Segmented, url } from "ui";
 import { LIVE } from "ui/query";
 import { navigate, useParam } from "ui/router";
@@ -7,6 +8,7 @@ import { DangerButton } from "../../platform/form";
 import { count, formatTime, percent } from "../../platform/format";
 import { t } from "../../platform/language";
 import { ListTable, usePages } from "../../platform/list";
+import { displayName, queueName } from "../../platform/names";
 import { Loaded, Page } from "../../platform/page";
 import { CampaignEditor } from "../settings/documents";
 import { LeadCounts, LeadList } from "./leads";
@@ -46,7 +48,7 @@ function Today({ campaign }: { campaign: Campaign }) {
       </Figure>
       {mode !== "agentless" && (
         <Figure name={t("Free agents")} value={campaign.is_running ? free : undefined}>
-          {campaign.queue}
+          {queueName(campaign.queue)}
         </Figure>
       )}
     </dl>
@@ -114,7 +116,7 @@ function Overview({ id }: { id: string }) {
     </>
   );
   return (
-    <Page title={id} tools={tools}>
+    <Page title={displayName("campaign", id)} tools={tools}>
       <Loaded query={query}>
         {({ campaign, leads }) => (
           <>

@@ -1,9 +1,11 @@
 // The lead that an agent looks at before its call.
+
 import { useState } from "preact/hooks";
 import { Button, Callout, Store } from "ui";
 import { sleep, useAction } from "ui/query";
 import { onUserChange, request, useQuery } from "../../platform/api";
 import { t } from "../../platform/language";
+import { displayName } from "../../platform/names";
 import { Failure } from "../../platform/page";
 
 /** `lead` is null if the campaign has none now. */
@@ -69,7 +71,7 @@ export function PreviewBar() {
               disabled={action.isBusy}
               onClick={() => reserve(id, false)}
             >
-              {t("Next lead of {0}", id)}
+              {t("Next lead of {0}", displayName("campaign", id))}
             </Button>
           ))
         )}

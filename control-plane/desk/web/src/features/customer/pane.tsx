@@ -1,4 +1,5 @@
 // The right pane: who the customer is, what other systems know, and what happened before.
+
 import { useEffect, useState } from "preact/hooks";
 import { Button, Callout, type Children, dialog, Empty, Icon, Properties, url, useNow } from "ui";
 import { ONCE, type Query, SLOW } from "ui/query";
@@ -16,6 +17,7 @@ import {
 } from "../../platform/format";
 import { t } from "../../platform/language";
 import { usePages } from "../../platform/list";
+import { queueName } from "../../platform/names";
 import { Loaded } from "../../platform/page";
 import { useFallbackInterval } from "../../platform/polling";
 import { DeleteNoteButton } from "../../records/calls/note";
@@ -300,12 +302,13 @@ function describeCall(call: Schemas["Call"], nameOf: (id: string | null) => stri
     const title = result || (call.is_outbound ? t("Outgoing call") : t("Call"));
     return { tone, title, text: length || "" };
   }
-  if (!ticket.result) return { tone: "busy", title: t("Call in progress"), text: ticket.queue };
+  if (!ticket.result)
+    return { tone: "busy", title: t("Call in progress"), text: queueName(ticket.queue) };
   if (ticket.result !== "answered")
     return {
       tone: result ? tone : "warn",
       title: result || resultName(call.lost_by ? "dropped" : ticket.result),
-      text: t("After {0} in the queue {1}", duration(ticket.wait_ms), ticket.queue),
+      text: t("After {0} in the queue {1}", duration(ticket.wait_ms), queueName(ticket.queue)),
     };
   const agents = agentsOf(call);
   const title = agents.every((agent) => agent === me.value?.user?.id)
@@ -315,7 +318,7 @@ function describeCall(call: Schemas["Call"], nameOf: (id: string | null) => stri
     call.continues ? t("Continues a dropped call") : call.is_outbound && t("Outgoing call"),
     call.lost_by && t("Dropped by a failure"),
     outcomesOf(call).join(", "),
-    ticket.queue,
+    queueName(ticket.queue),
     length,
     call.score && `${call.score}/5`,
   ];
@@ -353,7 +356,7 @@ function describeEntry(entry: Schemas["Entry"], nameOf: (id: string | null) => s
         icon: iconOf(entry.medium),
         tone: entry.state === "closed" ? "" : "busy",
         ...(entry.medium === "voicemail"
-          ? { title: excerptOf(entry, "preview"), text: entry.queue }
+          ? { title: excerptOf(entry, "preview"), text: queueName(entry.queue) }
           : { title: mediumName(entry), text: excerptOf(entry, "preview") }),
       };
   }

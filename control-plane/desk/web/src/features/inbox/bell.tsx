@@ -1,4 +1,5 @@
 // The bell, and the sounds and desktop notifications of the inbox.
+
 import { useEffect, useRef } from "preact/hooks";
 import { Icon, type IconName, url } from "ui";
 import { ONCE, useAction } from "ui/query";
@@ -13,6 +14,7 @@ import {
 import { recently } from "../../platform/format";
 import { t } from "../../platform/language";
 import { Menu } from "../../platform/menu";
+import { queueName } from "../../platform/names";
 import { Count } from "../../platform/navigation";
 import { Failure, Loaded, setTitle } from "../../platform/page";
 import { useAuthorNames } from "../../records/conversations/authors";
@@ -124,7 +126,7 @@ async function announceMessage(id: string) {
   notify(
     url`/conversations/${id}`,
     t("New message"),
-    found && `#${found.number ?? ""} · ${mediumName(found)} · ${found.queue}`,
+    found && `#${found.number ?? ""} · ${mediumName(found)} · ${queueName(found.queue)}`,
   );
 }
 

@@ -1,4 +1,5 @@
 // A conversation's properties, in the side pane.
+
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { anyOf, Button, type Children, Icon, Properties, Select, Status, url } from "ui";
 import { can, type Schemas, supervisesAll, useSettings, useUserNames } from "../../platform/api";
@@ -6,6 +7,7 @@ import { languageName } from "../../platform/format";
 import { isEnter } from "../../platform/keys";
 import { LANGUAGE_CODES, language, t } from "../../platform/language";
 import { Menu, MenuItem } from "../../platform/menu";
+import { queueName } from "../../platform/names";
 import { type Case, deadlineOf, stateOfCase } from "../../records/cases/forms";
 import { useLabels } from "../../records/conversations/labels";
 import {
@@ -185,7 +187,7 @@ export function Details({
       t("Owner"),
       isMine(conversation) ? t("You") : nameOf(owner) || t("Nobody"),
     ),
-    [t("Queue")]: transferable(t("Queue"), conversation.queue),
+    [t("Queue")]: transferable(t("Queue"), queueName(conversation.queue)),
     [t("Priority")]: select(
       t("Priority"),
       PRIORITIES,

@@ -1,10 +1,12 @@
 // Forwarding to a third party.
+
 import { dialog, Icon, url } from "ui";
 import { SLOW } from "ui/query";
 import { can, me, request, type Schemas, useQuery } from "../../platform/api";
 import { Choice, Field, FormDialog } from "../../platform/form";
 import { nearMoment } from "../../platform/format";
 import { t } from "../../platform/language";
+import { namedOptions } from "../../platform/names";
 import { isExchanged } from "../../records/conversations/log";
 import type { Conversation } from "../../records/conversations/names";
 
@@ -51,7 +53,7 @@ function ForwardDialog({ transcript, channels, messageId }: ForwardProps) {
           label={t("Channel")}
           name="channel"
           value={conversation.channel}
-          options={channels.map((name) => [name, name])}
+          options={Object.entries(namedOptions("channel", channels))}
         />
       )}
       <Field label={t("Subject")} name="subject" value={`Fwd: ${subject || `#${number}`}`} />

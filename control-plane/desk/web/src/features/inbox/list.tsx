@@ -1,13 +1,15 @@
 // The left pane: one view's conversations, its filters, and the user's figures of today.
+
 import { Fragment } from "preact";
 import { useState } from "preact/hooks";
-import { anyOf, Button, Empty, Icon, Segmented, Select, useNow } from "ui";
+import { Button, Empty, Icon, Segmented, Select, useNow } from "ui";
 import { SLOW } from "ui/query";
 import { setParam, useParam } from "ui/router";
 import { can, me, type Schemas, useLatestQuery, useQuery } from "../../platform/api";
 import { count, percent, seconds, timeZone } from "../../platform/format";
 import { t } from "../../platform/language";
 import { Menu, MenuItem } from "../../platform/menu";
+import { namedOptions } from "../../platform/names";
 import { Loaded } from "../../platform/page";
 import { namesById, useLabels } from "../../records/conversations/labels";
 import {
@@ -36,7 +38,6 @@ function Filters({ view }: { view: View }) {
   const { queues, colleagues } = useTargets();
   const channels = useQuery("GET /v1/channels", {}, 6 * SLOW).data?.items ?? [];
   const labels = useLabels();
-  const names = (items: { name: string }[]) => items.map(({ name }) => name);
   // A resolved conversation keeps an owner who has left since.
   const owners = view === "resolved" ? colleagues : colleagues.filter(canOwn);
   const statuses = {
@@ -49,12 +50,12 @@ function Filters({ view }: { view: View }) {
       <FilterSelect
         name="queue"
         label={t("Queue")}
-        options={anyOf(t("Any queue"), names(queues))}
+        options={namedOptions("queue", queues, t("Any queue"))}
       />
       <FilterSelect
         name="channel"
         label={t("Channel")}
-        options={anyOf(t("Any channel"), names(channels))}
+        options={namedOptions("channel", channels, t("Any channel"))}
       />
       <FilterSelect
         name="label"

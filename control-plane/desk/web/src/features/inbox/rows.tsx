@@ -1,10 +1,12 @@
 // The rows of the list.
+
 import { Button, type Children, Icon, type IconName, url, useNow, useStore } from "ui";
 import { ONCE, SLOW } from "ui/query";
 import type { Item, WaitingTicket } from "voxmesh";
 import { me, type Schemas, useLatestQuery, useQuery, useUserNames } from "../../platform/api";
 import { callerName, duration, languageName, span } from "../../platform/format";
 import { t } from "../../platform/language";
+import { queueName } from "../../platform/names";
 import { Count } from "../../platform/navigation";
 import { useChanges } from "../../platform/stream";
 import { deadlineOf as deadlineOfCase, stateOfCase } from "../../records/cases/forms";
@@ -194,7 +196,7 @@ export function ConversationRow({ row, href, isCurrent, now }: ConversationRowPr
           conversation.is_forward && t("Third party"),
           hasDraft && t("Draft"),
           !isOwn && nameOf(agent),
-          conversation.queue,
+          queueName(conversation.queue),
         ]}
       />
       <Tags conversation={conversation} />
@@ -264,7 +266,7 @@ function OwnCall({ item, now, isCurrent }: { item: Item; now: number; isCurrent:
       time={duration(now - startOf(item))}
       isCurrent={isCurrent}
     >
-      <Facts {...stateOf(item)} facts={[item.queue]} />
+      <Facts {...stateOf(item)} facts={[queueName(item.queue)]} />
     </Row>
   );
 }
@@ -309,7 +311,7 @@ export function Calls({ isCurrent }: { isCurrent: boolean }) {
                 ticket.kind === "callback" && t("Call-back"),
                 ticket.kind === "consultation" && t("Consulting"),
                 describeSender(ticket, colleagueOf),
-                ticket.queue,
+                queueName(ticket.queue),
                 languageName(ticket.language),
               ]}
             />

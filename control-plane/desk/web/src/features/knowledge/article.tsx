@@ -64,8 +64,8 @@ export function ArticlePage({ id }: { id: string }) {
         {() =>
           article && (
             <Card
-              title={article.name}
-              note={[purposeNames()[article.purpose], article.category].filter(Boolean).join(" · ")}
+              title={purposeNames()[article.purpose]}
+              note={[article.category, `${t("ID")}: ${article.name}`].filter(Boolean).join(" · ")}
               tools={
                 <Segmented
                   label={t("Language")}

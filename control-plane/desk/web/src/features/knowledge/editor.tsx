@@ -6,11 +6,12 @@ import { navigate } from "ui/router";
 import { request, type Schemas, useQuery } from "../../platform/api";
 import { Check, Choice, Field, FormDialog, type Values } from "../../platform/form";
 import { languageName } from "../../platform/format";
+import { isId, slugOf } from "../../platform/ids";
 import { LANGUAGE_CODES, language, locale, t } from "../../platform/language";
-import { toName } from "../../platform/name";
 import { ActionsFields } from "../../records/conversations/actions";
-import { slugOf } from "./slug";
 import { ArticleText } from "./text";
+
+const SLUG_CHARS_MAX = 50;
 
 type Article = Schemas["Article"];
 type Purpose = Article["purpose"];
@@ -40,7 +41,7 @@ async function isTaken(id: string) {
 
 /** Under a name that is taken, a new article would become a translation of the other one. */
 async function findFreeName(title: string) {
-  const slug = slugOf(title);
+  const slug = slugOf(title, "article", SLUG_CHARS_MAX);
   let name = slug;
   for (let number = 2; await isTaken(name); number++) name = `${slug}-${number}`;
   return name;
@@ -153,8 +154,9 @@ export function ArticleDialog(props: DialogProps) {
   const [actions, setActions] = useState(shown?.actions ?? {});
   const isSource = article ? article.is_source : !source;
   const save = async ({ text, has }: Values) => {
+    const typed = text("name").trim();
     const params = {
-      id: name ?? (toName(text("name")) || (await findFreeName(text("title")))),
+      id: name ?? (isId(typed) ? typed : await findFreeName(typed || text("title"))),
       language: ownLanguage ?? text("language"),
     };
     const object = `article/${params.id}/${params.language}`;
@@ -241,7 +243,7 @@ export function ArticleDialog(props: DialogProps) {
       </label>
       {!name && (
         <Field
-          label={t("Name")}
+          label={t("ID")}
           name="name"
           hint={t("For its address. If you leave it empty, it is made from the title.")}
         />

@@ -1,4 +1,5 @@
 // Each agent's status and work: calls from the router, and open conversations from the database.
+
 import {
   Card,
   type Columns,
@@ -15,6 +16,7 @@ import { useParam } from "ui/router";
 import type { Item } from "voxmesh";
 import { can, type Schemas, userOf, useUserNames } from "../../platform/api";
 import { callerName, duration, initials } from "../../platform/format";
+import { queueName } from "../../platform/names";
 import { iconOf, isCall as isVoicemail, visitorName } from "../../records/conversations/names";
 import {
   callIdOf,
@@ -114,7 +116,7 @@ function ItemChip(props: { item: Item; name?: string; isLong: boolean; now: numb
   const call = isTestCall(item) ? "" : callIdOf(item);
   const isRunning = isCall(item) && item.state !== "offered" && item.state !== "wrap_up";
   const notes = [
-    !isCall(item) && item.queue,
+    !isCall(item) && queueName(item.queue),
     isRunning && duration(now - (item.answered_at ?? item.since)),
     isRunning && isLong && t("Long call"),
     isRunning && (item.capture?.paused ?? item.recording_paused) && t("Recording paused"),
@@ -123,7 +125,7 @@ function ItemChip(props: { item: Item; name?: string; isLong: boolean; now: numb
     <a
       class={isRunning && isLong ? "chip warn" : "chip"}
       href={call ? link(url`/calls/${call}`) : undefined}
-      title={item.queue}
+      title={queueName(item.queue)}
     >
       <Icon name={isCall(item) ? "phone" : "inbox"} kind="small" />
       <bdi class="truncate">

@@ -1,7 +1,9 @@
 // The alerts that desk has raised, each with what a supervisor can do about it.
+
 import { Card, type Children, Status, type Tone, url } from "ui";
 import { can, type Schemas, supervisesAll, useUserNames } from "../../platform/api";
 import { clock, nearMoment, percent, span } from "../../platform/format";
+import { queueName } from "../../platform/names";
 import { t } from "../settings/language";
 import { AssignButton, canAssign } from "./assign";
 import type { Centre } from "./centre";
@@ -36,10 +38,11 @@ export function Alerts({ alerts, customers, centre, now, onError }: AlertsProps)
   );
   const describe = (alert: Alert): Description => {
     const { queue, agent, target_percent } = alert;
+    const name = queueName(queue);
     const group = alert.group ?? "voice";
     const from = alert.from ?? alert.since;
     const lasted = waitText((alert.ended_at ?? now) - from);
-    const waiting = t("Waiting in {0}: {1}.", queue, alert.customers ?? 0);
+    const waiting = t("Waiting in {0}: {1}.", name, alert.customers ?? 0);
     const showQueue = link(url`/live?queue=${queue}&waiting=all`, t("View who is waiting"));
     const first = customers.find(
       (it) =>
@@ -55,17 +58,17 @@ export function Alerts({ alerts, customers, centre, now, onError }: AlertsProps)
     switch (alert.kind) {
       case "no_agent": {
         const text = `${waiting} ${t("No available agent can take them.")}`;
-        return { tone: "danger", title: t("No agent for {0}", queue), text, action: assign };
+        return { tone: "danger", title: t("No agent for {0}", name), text, action: assign };
       }
       case "long_wait": {
         if (agent)
           return {
             tone: "danger",
             title: t("A reply is overdue"),
-            text: t("A customer of {0} in {1} has waited for {2}.", userName(agent), queue, lasted),
+            text: t("A customer of {0} in {1} has waited for {2}.", userName(agent), name, lasted),
             action: can("contacts") && link(url`/inbox/all?agent=${agent}`, t("Inbox")),
           };
-        const text = t("{0} in {1}: the longest wait is {2}.", GROUPS[group].title, queue, lasted);
+        const text = t("{0} in {1}: the longest wait is {2}.", GROUPS[group].title, name, lasted);
         return { tone: "danger", title: t("A wait is too long"), text, action: assign };
       }
       case "service_level": {
@@ -74,7 +77,7 @@ export function Alerts({ alerts, customers, centre, now, onError }: AlertsProps)
         return {
           tone: "danger",
           title: t("{0}: below target", GROUPS[group].title),
-          text: `${t("{0} in {1} since {2}.", level, queue, nearMoment(from))} ${t("Target")}:\u00a0${target}`,
+          text: `${t("{0} in {1} since {2}.", level, name, nearMoment(from))} ${t("Target")}:\u00a0${target}`,
           action: link(reportOf(group, queue), t("Open the report")),
         };
       }

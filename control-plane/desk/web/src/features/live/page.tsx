@@ -1,9 +1,10 @@
 import { useState } from "preact/hooks";
-import { anyOf, Callout, Select, Status, useNow } from "ui";
+import { Callout, Select, Status, useNow } from "ui";
 import { LIVE, SLOW } from "ui/query";
 import { useParam } from "ui/router";
 import { useLatestQuery, useQuery } from "../../platform/api";
 import { clock, timeZone } from "../../platform/format";
+import { namedOptions } from "../../platform/names";
 import { Failure, Page } from "../../platform/page";
 import { isCall } from "../../records/tickets/items";
 import { t } from "../settings/language";
@@ -63,9 +64,10 @@ export function LivePage() {
         <span class="divider" />
         <Select
           label={t("Queue")}
-          options={anyOf(
-            t("All queues"),
+          options={namedOptions(
+            "queue",
             all.map((line) => line.queue),
+            t("All queues"),
           )}
           value={queue}
           onChange={setQueue}

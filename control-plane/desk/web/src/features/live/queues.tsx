@@ -1,8 +1,10 @@
 // The table of queues and channels.
+
 import { Card, type Columns, Empty, Icon, type IconName, Status, Table, url } from "ui";
 import type { QueueStatus } from "voxmesh";
 import { percent } from "../../platform/format";
 import { t } from "../../platform/language";
+import { displayName, queueName } from "../../platform/names";
 import { chatsName, iconOf, mediumName } from "../../records/conversations/names";
 import { type Line, serviceLevel } from "./lines";
 import { waitText } from "./waiting";
@@ -30,7 +32,7 @@ export function Queues({ lines, queues }: { lines: Line[]; queues: Map<string, Q
       <span class="row">
         <Icon name={text ? iconOf(text.medium) : (CHANNELS[channel]?.icon ?? "inbox")} />
         {name}
-        {alike.length > 1 && <span class="muted">{text?.channel}</span>}
+        {alike.length > 1 && <span class="muted">{displayName("channel", text?.channel)}</span>}
       </span>
     );
   };
@@ -41,7 +43,7 @@ export function Queues({ lines, queues }: { lines: Line[]; queues: Map<string, Q
       value
     );
   const columns: Columns<Line> = {
-    [t("Queue")]: ({ queue }) => <b>{queue}</b>,
+    [t("Queue")]: ({ queue }) => <b>{queueName(queue)}</b>,
     [t("Channel")]: channelOf,
     [t("Status")]: health,
     [`#${t("Waiting")}`]: (line) => count(line, line.waiting, "unassigned"),

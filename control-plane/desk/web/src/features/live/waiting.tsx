@@ -3,6 +3,7 @@ import { useParam } from "ui/router";
 import type { Agent } from "voxmesh";
 import { can, useUserNames } from "../../platform/api";
 import { duration, languageName, span } from "../../platform/format";
+import { queueName } from "../../platform/names";
 import { t } from "../settings/language";
 import { AssignButton, canAssign } from "./assign";
 import { type Customer, shareOfTarget } from "./customers";
@@ -44,7 +45,7 @@ export function Waiting({ customers, total, queue, socket, now }: WaitingProps) 
     ),
     [t("About")]: ({ about }) => (about ? <bdi class="secondary">{about}</bdi> : undefined),
     [t("Queue")]: ({ queue, language }) =>
-      language ? `${queue} · ${languageName(language)}` : queue,
+      language ? `${queueName(queue)} · ${languageName(language)}` : queueName(queue),
     [`#${t("Waiting")}`]: ({ since }) => waitText(now - since),
     [t("Status")]: urgency,
     [`#${t("Action")}`]: (customer) =>

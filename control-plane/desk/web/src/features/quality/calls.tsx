@@ -1,6 +1,6 @@
 // The list in which a supervisor finds calls to review.
+
 import {
-  anyOf,
   Callout,
   Card,
   type Columns,
@@ -18,6 +18,7 @@ import { type Body, type Schemas, useQuery, useUserNames } from "../../platform/
 import { callResultName, duration, moment, PERIODS, span, startOfDay } from "../../platform/format";
 import { t } from "../../platform/language";
 import { ListTable, usePages } from "../../platform/list";
+import { namedOptions, queueName } from "../../platform/names";
 import { Page } from "../../platform/page";
 import { callSearch, foundWords } from "../../records/calls/search";
 import { namesById } from "../../records/conversations/labels";
@@ -78,7 +79,7 @@ function Calls({ filter }: { filter: Body<"POST /v1/call-searches"> }) {
         {is_outbound && <span class="tag">{t("Outbound")}</span>}
       </span>
     ),
-    [t("Queue")]: ({ queue }) => queue || undefined,
+    [t("Queue")]: ({ queue }) => queueName(queue) || undefined,
     [t("Agent")]: ({ agents, agent }) =>
       agents.map((id) => nameOf(id)).join(", ") || nameOf(agent) || undefined,
     [t("Result")]: ({ call_result, result, duration_ms }) =>
@@ -134,14 +135,7 @@ export function CallsPage() {
   const [days, setDays] = useParam("days", "30");
   const queues = useQuery("GET /v1/centre", {}, 6 * SLOW).data?.queues ?? [];
   const agents = useQuery("GET /v1/colleagues", {}, 6 * SLOW).data?.items ?? [];
-  const queue = useFilter(
-    "queue",
-    t("Queue"),
-    anyOf(
-      t("All queues"),
-      queues.map(({ name }) => name),
-    ),
-  );
+  const queue = useFilter("queue", t("Queue"), namedOptions("queue", queues, t("All queues")));
   const agent = useFilter("agent", t("Agent"), { "": t("All agents"), ...namesById(agents) });
   const result = useFilter(
     "result",

@@ -1,10 +1,12 @@
 // Compliance scores: by agent, by conversation, and the checks of one.
+
 import { Button, Card, type Columns, Empty, Figure, Segmented, Table, url } from "ui";
 import { useParam } from "ui/router";
 import { type Schemas, useQuery, useUserNames } from "../../platform/api";
 import { moment, PERIODS, percent, recently, startOfDay } from "../../platform/format";
 import { t } from "../../platform/language";
 import { ListTable, usePages } from "../../platform/list";
+import { queueName } from "../../platform/names";
 import { Loaded, Page } from "../../platform/page";
 import { mediumName } from "../../records/conversations/names";
 import { CallReviewPage } from "./call";
@@ -85,7 +87,7 @@ function Evaluations(filter: { from: number; agent: string; below?: number }) {
       </a>
     ),
     [t("Agent")]: ({ agent }) => nameOf(agent),
-    [t("Queue")]: ({ queue }) => queue || undefined,
+    [t("Queue")]: ({ queue }) => queueName(queue) || undefined,
     [t("Compliance score")]: ({ score }) => <Score score={score} />,
     [t("Failed checks")]: ({ failed }) =>
       failed ? failed.split(",").map(kindName).join(", ") : undefined,
@@ -159,7 +161,7 @@ export function EvaluationPage({ id }: { id: string }) {
         {(sheet) => (
           <Card
             title={`${channelName(sheet.evaluation)}, ${moment(sheet.evaluation.ended_at)}`}
-            note={sheet.evaluation.queue}
+            note={queueName(sheet.evaluation.queue)}
             tools={<ScoreBadge score={sheet.evaluation.score} />}
             class="evaluation"
           >

@@ -1,8 +1,10 @@
 // Calls beside each text channel. No row adds them up.
+
 import { Button, Card, type Columns, Table } from "ui";
 import { SLOW } from "ui/query";
 import { type Schemas, useQuery } from "../../platform/api";
 import { percent } from "../../platform/format";
+import { displayName } from "../../platform/names";
 import { CALLS_OF_BOT, chatsName, mediumName } from "../../records/conversations/names";
 import { t } from "../settings/language";
 import { countAfterTransfer } from "./figures";
@@ -15,7 +17,10 @@ export function useChannelNames() {
   const nameOf = (channel: string) => {
     const name = names[channels.findIndex((one) => one.name === channel)];
     if (!name) return mediumName({ channel, medium: "" });
-    return names.filter((other) => other === name).length > 1 ? `${name} · ${channel}` : name;
+    const own = displayName("channel", channel);
+    return own !== name && names.filter((other) => other === name).length > 1
+      ? `${name} · ${own}`
+      : name;
   };
   return { channels: channels.map(({ name }) => name), nameOf };
 }

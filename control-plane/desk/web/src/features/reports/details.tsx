@@ -1,9 +1,11 @@
 // The figures by time, channel, queue, agent, label or outcome.
+
 import { Card, type Columns, Empty, Segmented, Select, Table, target } from "ui";
 import { SLOW } from "ui/query";
 import { useParam } from "ui/router";
 import { type Schemas, useQuery, useUserNames } from "../../platform/api";
 import { formatTime, moment, percent, seconds } from "../../platform/format";
+import { queueName } from "../../platform/names";
 import { DownloadLink, Loaded } from "../../platform/page";
 import { namesById, useLabels } from "../../records/conversations/labels";
 import { t } from "../settings/language";
@@ -136,6 +138,7 @@ export function Details({ byTime }: { byTime: Selection }) {
       return selection.group === "day" ? formatTime(from, { dateStyle: "medium" }) : moment(from);
     if (isByAgent) return userName(key);
     if (by === "label" && key) return labelNames[key] ?? t("Deleted");
+    if (by === "queue" && key) return queueName(key);
     return by === "channel" ? channelName(key) : key || t("None");
   };
   const columns: Columns<Row> = {

@@ -1,9 +1,10 @@
-import { anyOf, Button, Card, dialog, Segmented, Select } from "ui";
+import { Button, Card, dialog, Segmented, Select } from "ui";
 import { ONCE, SLOW } from "ui/query";
 import { useParam } from "ui/router";
 import { can, me, type Schemas, supervisesAll, useQuery } from "../../platform/api";
 import { legend, type Point, ShareChart, VolumeChart } from "../../platform/chart";
 import { clock, DAY_MS, formatTime, startOfDay, timeZone } from "../../platform/format";
+import { namedOptions } from "../../platform/names";
 import { Loaded, Page } from "../../platform/page";
 import { namesById, useLabels } from "../../records/conversations/labels";
 import { VOICEMAILS } from "../../records/conversations/names";
@@ -174,10 +175,7 @@ function Report() {
       />
       <Select
         label={t("Queue")}
-        options={anyOf(
-          t("All queues"),
-          queues.map(({ name }) => name),
-        )}
+        options={namedOptions("queue", queues, t("All queues"))}
         value={queue}
         onChange={setQueue}
       />

@@ -1,9 +1,11 @@
 // The tickets behind a figure.
+
 import { Button, type Columns, Dialog, dialog, Empty, target, url } from "ui";
 import { ONCE } from "ui/query";
 import { can, type Schemas, useUserNames } from "../../platform/api";
 import { callResultName, DAY_MS, duration, moment, span, startOfDay } from "../../platform/format";
 import { ListTable, usePages } from "../../platform/list";
+import { queueName } from "../../platform/names";
 import { DownloadLink } from "../../platform/page";
 import type { Operations } from "../../schema";
 import { t } from "../settings/language";
@@ -55,7 +57,7 @@ function Tickets({ selection }: { selection: Selection }) {
       [t("Customer")]: ({ customer }: Schemas["TicketRow"]) =>
         customer ? <bdi>{customer}</bdi> : undefined,
     }),
-    [t("Queue")]: (ticket) => ticket.queue || undefined,
+    [t("Queue")]: (ticket) => queueName(ticket.queue) || undefined,
     [t("Result")]: ({ is_warm_transfer, call_result, result }) =>
       is_warm_transfer
         ? t("Warm transfer")

@@ -2,6 +2,7 @@ import { Icon, type IconName, url } from "ui";
 import type { Schemas } from "../../platform/api";
 import { moment, recently } from "../../platform/format";
 import { t } from "../../platform/language";
+import { queueName } from "../../platform/names";
 import { foundWords } from "../../records/calls/search";
 import { iconOf, mediumName } from "../../records/conversations/names";
 
@@ -69,7 +70,7 @@ export function HitRow({ hit }: { hit: Hit }) {
         </p>
         {hit.excerpt && <Excerpt {...hit.excerpt} />}
         <p class="small muted truncate">
-          {[kind, record?.number && `#${record.number}`, hit.conversation?.queue]
+          {[kind, record?.number && `#${record.number}`, queueName(hit.conversation?.queue)]
             .filter(Boolean)
             .join(" · ")}
         </p>

@@ -1,11 +1,12 @@
 import { useLayoutEffect, useRef } from "preact/hooks";
-import { anyOf, Empty, Icon, Segmented, Select, useSettled, useStore } from "ui";
+import { Empty, Icon, Segmented, Select, useSettled, useStore } from "ui";
 import { ONCE } from "ui/query";
 import { navigate, useParam } from "ui/router";
 import { can, request, type Schemas, useQuery } from "../../platform/api";
 import { startOfDay } from "../../platform/format";
 import { isComposing } from "../../platform/keys";
 import { t } from "../../platform/language";
+import { namedOptions } from "../../platform/names";
 import { Page } from "../../platform/page";
 import { addressOf } from "./hit";
 import { type Params, Results } from "./results";
@@ -46,7 +47,6 @@ function Filters() {
     ...(can("edit_contacts") && { contact: t("Contacts") }),
   };
   const agents = Object.fromEntries(users.map(({ id, name }) => [id, name]));
-  const namesOf = (all: { name: string }[]) => all.map(({ name }) => name);
   return (
     <div class="row tools">
       <Segmented<string> label={t("Kind")} options={kinds} value={kind} onChange={setKind} />
@@ -54,9 +54,13 @@ function Filters() {
       <Choice
         name="channel"
         label={t("Channel")}
-        options={anyOf(t("All channels"), namesOf(channels))}
+        options={namedOptions("channel", channels, t("All channels"))}
       />
-      <Choice name="queue" label={t("Queue")} options={anyOf(t("All queues"), namesOf(queues))} />
+      <Choice
+        name="queue"
+        label={t("Queue")}
+        options={namedOptions("queue", queues, t("All queues"))}
+      />
       <Day name="from" label={t("From")} />
       <Day name="to" label={t("To")} />
     </div>

@@ -1,9 +1,11 @@
 // The last changes of all settings. Each leads to its object, whose versions can be restored.
+
 import { Card, type Columns, Empty } from "ui";
 import { ONCE } from "ui/query";
 import { type Schemas, useQuery } from "../../platform/api";
 import { moment } from "../../platform/format";
 import { ListTable } from "../../platform/list";
+import { displayName } from "../../platform/names";
 import { editHref } from "./collection";
 import { isRule } from "./documents";
 import { useAuthors } from "./editor/history";
@@ -49,7 +51,7 @@ const KindName = (revision: Schemas["Revision"]) =>
 
 function ObjectLink(revision: Schemas["Revision"]) {
   const { kind, name } = useObject(revision);
-  return <a href={hrefOf(kind, name)}>{name}</a>;
+  return <a href={hrefOf(kind, name)}>{displayName(kind === "rule" ? "flow" : kind, name)}</a>;
 }
 
 export function Changes() {

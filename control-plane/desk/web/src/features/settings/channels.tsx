@@ -1,9 +1,11 @@
 // The text channels, and their check at the provider.
+
 import { useEffect, useState } from "preact/hooks";
 import { Button, Card, Command, Status } from "ui";
 import { ONCE } from "ui/query";
 import { type Schemas, useQuery } from "../../platform/api";
 import { isEnter } from "../../platform/keys";
+import { queueName } from "../../platform/names";
 import { Loaded } from "../../platform/page";
 import { iconOf } from "../../records/conversations/names";
 import { Collection, editHref } from "./collection";
@@ -200,7 +202,7 @@ export function Channels() {
       columns={{
         [t("Kind")]: ({ text }) => kindName(peek(text, "kind") ?? ""),
         [t("Status")]: ({ name }) => <ChannelStatus name={name} />,
-        [t("Queue")]: ({ text }) => peek(text, "queue"),
+        [t("Queue")]: ({ text }) => queueName(peek(text, "queue")) || undefined,
         [t("Details")]: ({ text }) => peek(text, "address|origins|from"),
       }}
       starters={channels.data && starters}

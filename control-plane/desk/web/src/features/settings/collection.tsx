@@ -1,10 +1,14 @@
 // A list of objects of some kinds. `?edit=NAME` opens one of them, and `?new=PRESET` begins one.
+
+import type { ComponentType } from "preact";
 import { Card, type Children, type Columns, Empty, Icon, type IconName, Table, url } from "ui";
 import type { Query } from "ui/query";
 import { useParam } from "ui/router";
+import { locale } from "../../platform/language";
+import { displayName } from "../../platform/names";
 import { Loaded, Page } from "../../platform/page";
 import type { Kind } from "./editor/backends";
-import { Editor, type EditorProps } from "./editor/editor";
+import { type EditorProps, Editor as PlainEditor } from "./editor/editor";
 import { t } from "./language";
 
 export interface Row {
@@ -33,12 +37,16 @@ interface CollectionProps<R, D> {
   starters?: Starter[];
   editor?: (kind: Kind, name: string) => Partial<EditorProps>;
   notice?: Children;
+  /** In place of the plain editor. */
+  Editor?: ComponentType<EditorProps>;
+  /** Default: they are sorted by name. */
+  isOrdered?: boolean;
 }
 
 export const editHref = (kind: string, name: string) => url`?kind=${kind}&edit=${name}`;
 
 export function Collection<R extends Row, D>(props: CollectionProps<R, D>) {
-  const { title, kinds, icon, empty, query, starters } = props;
+  const { title, kinds, icon, empty, query, starters, Editor = PlainEditor } = props;
   const [edited] = useParam("edit");
   const [editedKind] = useParam("kind");
   const [begun] = useParam("new");
@@ -71,11 +79,18 @@ export function Collection<R extends Row, D>(props: CollectionProps<R, D>) {
   const columns: Columns<R> = {
     [t("Name")]: ({ kind, name }) => (
       <a class="medium" href={hrefOf(kind, name)}>
-        {name}
+        {displayName(kind, name)}
       </a>
     ),
     ...props.columns,
   };
+  const byName = (left: Row, right: Row) =>
+    props.isOrdered
+      ? 0
+      : displayName(left.kind, left.name).localeCompare(
+          displayName(right.kind, right.name),
+          locale,
+        );
   return (
     <Page title={title}>
       {props.notice}
@@ -84,7 +99,10 @@ export function Collection<R extends Row, D>(props: CollectionProps<R, D>) {
           {(data) => (
             <Table
               label={title}
-              rows={props.rowsOf(data).filter((row) => kinds.some((it) => it === row.kind))}
+              rows={props
+                .rowsOf(data)
+                .filter((row) => kinds.some((it) => it === row.kind))
+                .sort(byName)}
               id={({ kind, name }) => kind + name}
               columns={columns}
               empty={

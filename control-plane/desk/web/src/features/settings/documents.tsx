@@ -1,8 +1,10 @@
 // The pages of the other documents: flows, integrations, packs, settings and campaigns.
+
 import { Badge, url } from "ui";
 import { ONCE } from "ui/query";
 import { useQuery } from "../../platform/api";
 import { languageName } from "../../platform/format";
+import { displayName } from "../../platform/names";
 import { Loaded } from "../../platform/page";
 import { FlowChat, FlowChatButton } from "./bot/flow-chat";
 import { peek } from "./channels";
@@ -200,7 +202,9 @@ export function CampaignEditor({ id }: { id: string }) {
           newTitle={id ? undefined : t("New campaign")}
           title={t("Settings")}
           parent={
-            id ? { href: hrefOf(id), title: id } : { href: "/campaigns", title: t("Campaigns") }
+            id
+              ? { href: hrefOf(id), title: displayName("campaign", id) }
+              : { href: "/campaigns", title: t("Campaigns") }
           }
         />
       )}

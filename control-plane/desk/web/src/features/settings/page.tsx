@@ -12,8 +12,9 @@ import { Teams } from "./teams";
 import { Blending } from "./telephony/blending";
 import { HoursPage } from "./telephony/hours";
 import { Numbers } from "./telephony/numbers";
-import { Queues, Skills } from "./telephony/queues";
+import { Queues } from "./telephony/queues";
 import { Screening } from "./telephony/screening";
+import { Skills } from "./telephony/skills";
 import { Tokens } from "./tokens";
 
 type Section = [Message, ComponentType];

@@ -1,7 +1,9 @@
 // The agents whose skills fit each queue.
+
 import { Card, type Columns, Empty, Icon, Status } from "ui";
 import { type Schemas, useQuery, useUserNames } from "../../platform/api";
 import { ListTable } from "../../platform/list";
+import { queueName } from "../../platform/names";
 import { editHref } from "./collection";
 import { t } from "./language";
 
@@ -33,7 +35,7 @@ export function Teams() {
   const columns: Columns<Schemas["Team"]> = {
     [t("Queue")]: ({ queue }) => (
       <a class="medium" href={`/settings/queues${editHref("queue", queue)}`}>
-        {queue}
+        {queueName(queue)}
       </a>
     ),
     [t("Agents")]: (team) => <Members {...team} />,

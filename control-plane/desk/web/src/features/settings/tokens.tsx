@@ -5,6 +5,8 @@ import { Check, DangerButton, Field, FormDialog, type Values } from "../../platf
 import { moment } from "../../platform/format";
 import { t } from "../../platform/language";
 import { ListTable } from "../../platform/list";
+import { displayName } from "../../platform/names";
+import { checkUnused, NameInput, newId, storeName } from "./editor/naming";
 
 const SCOPES: Scope[] = [
   "contacts",
@@ -19,19 +21,24 @@ const SCOPES: Scope[] = [
   "admin",
 ];
 
-function TokenDialog() {
+function TokenDialog({ ids }: { ids: string[] }) {
   const create = async ({ text, has }: Values) => {
+    const name = text("name").trim();
+    checkUnused("token", name, ids);
+    const id = newId("token", name, ids);
+    // The secret is shown only once, so nothing may fail after it is made.
+    await storeName("token", id, name);
     const { secret } = await request(
       "POST /v1/tokens",
       {},
-      { name: text("name"), days: Number(text("days")), scopes: SCOPES.filter(has) },
+      { name: id, days: Number(text("days")), scopes: SCOPES.filter(has) },
     );
     showSecret(t("API token"), t("Copy it now. It is not shown again."), secret);
   };
   return (
     <FormDialog title={t("New token")} submit={t("Create")} onSubmit={create}>
       <div class="halves">
-        <Field label={t("Name")} name="name" required />
+        <NameInput />
         <Field label={t("Lifetime in days")} name="days" type="number" value="365" required />
       </div>
       <fieldset class="row wrap">
@@ -48,7 +55,7 @@ export function Tokens() {
   const query = useQuery("GET /v1/tokens", {});
   const nameOf = useUserNames();
   const columns: Columns<Schemas["Token"]> = {
-    [t("Name")]: ({ name }) => <b>{name}</b>,
+    [t("Name")]: ({ name }) => <b>{displayName("token", name)}</b>,
     [t("Scopes")]: ({ scopes }) => scopes.join(", "),
     [t("Created by")]: ({ created_by }) => (created_by ? nameOf(created_by) : undefined),
     [t("Last used")]: ({ used_at }) => (used_at ? moment(used_at) : undefined),
@@ -56,13 +63,19 @@ export function Tokens() {
     [`#${t("Action")}`]: ({ name }) => (
       <DangerButton
         title={t("Revoke")}
-        warning={t("{0} stops working at once.", name)}
+        warning={t("{0} stops working at once.", displayName("token", name))}
         run={() => request("DELETE /v1/tokens/{id}", { id: name })}
       />
     ),
   };
   const add = (
-    <Button kind="primary" icon="plus" onClick={() => dialog.set(<TokenDialog />)}>
+    <Button
+      kind="primary"
+      icon="plus"
+      onClick={() =>
+        dialog.set(<TokenDialog ids={query.data?.items.map(({ name }) => name) ?? []} />)
+      }
+    >
       {t("New token")}
     </Button>
   );

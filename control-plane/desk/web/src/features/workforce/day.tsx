@@ -1,4 +1,5 @@
 // The dialog for one agent's day: its shift, or its leave.
+
 import { useLayoutEffect, useState } from "preact/hooks";
 import { Button, closeDialog, Segmented } from "ui";
 import { ONCE, Problem, useAction } from "ui/query";
@@ -6,6 +7,7 @@ import { type Refusal, request, type Schemas, useQuery } from "../../platform/ap
 import { Entries } from "../../platform/entries";
 import { Check, Choice, FormDialog, type Values } from "../../platform/form";
 import { timeZone } from "../../platform/format";
+import { queueName } from "../../platform/names";
 import { Failure } from "../../platform/page";
 import { t } from "../settings/language";
 import { clockIn, dayName } from "./week";
@@ -146,7 +148,7 @@ export function DayDialog({ member, week, day, onSaved }: Props) {
             label={t("Queue")}
             name="queue"
             value={queue ?? ""}
-            options={[...names].map((name) => [name, name])}
+            options={[...names].map((id) => [id, queueName(id)])}
           />
           {fault?.reason === "ROSTER_RULE" && (
             <Check label={t("Make an exception")} name="is_exception" />

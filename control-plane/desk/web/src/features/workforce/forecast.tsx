@@ -1,21 +1,11 @@
-import {
-  Button,
-  Callout,
-  Card,
-  type Columns,
-  dialog,
-  Empty,
-  Figure,
-  optionsOf,
-  Select,
-  Table,
-} from "ui";
+import { Button, Callout, Card, type Columns, dialog, Empty, Figure, Select, Table } from "ui";
 import { ONCE } from "ui/query";
 import { useParam } from "ui/router";
 import { request, type Schemas, useQuery } from "../../platform/api";
 import { legend, WeekChart } from "../../platform/chart";
 import { DangerButton } from "../../platform/form";
 import { count, percent, seconds } from "../../platform/format";
+import { namedOptions, queueName } from "../../platform/names";
 import { Loaded } from "../../platform/page";
 import { t } from "../settings/language";
 import { HistoryDialog } from "./history";
@@ -145,7 +135,7 @@ export function Forecast(props: Schemas["WorkforceView"] & { onSaved: () => void
               title={t("Delete history")}
               warning={t(
                 "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.",
-                queue,
+                queueName(queue),
                 count(imported),
               )}
               run={() =>
@@ -156,7 +146,7 @@ export function Forecast(props: Schemas["WorkforceView"] & { onSaved: () => void
           {importButton}
           <Select
             label={t("Queue")}
-            options={optionsOf(queues)}
+            options={namedOptions("queue", queues)}
             value={queue}
             onChange={setQueue}
           />

@@ -1,4 +1,5 @@
 // Imports a queue's volumes from a file.
+
 import { useState } from "preact/hooks";
 import { Button, Callout, closeDialog, Dialog } from "ui";
 import { request, type Schemas } from "../../platform/api";
@@ -8,6 +9,7 @@ import { FileField } from "../../platform/import/file";
 import { OptionFields } from "../../platform/import/options";
 import { type Options, toQuery, usePreview } from "../../platform/import/preview";
 import { ColumnTable, Notes, ProblemTable } from "../../platform/import/tables";
+import { queueName } from "../../platform/names";
 import { t } from "../settings/language";
 
 interface HistoryOptions extends Options {
@@ -95,7 +97,11 @@ export function HistoryDialog({ queues, zone, onImported }: Props) {
         {file && (
           <div class="stack import" aria-busy={!isCurrent}>
             <div class="options">
-              {choice("queue", t("Queue"), queues.map(same))}
+              {choice(
+                "queue",
+                t("Queue"),
+                queues.map((id) => [id, queueName(id)]),
+              )}
               {choice("time_zone", t("Time zone"), [...zones].map(same))}
               {choice("date_order", t("Order of dates"), [
                 ["", t("Detect")],

@@ -4,6 +4,7 @@ import { request, type Schemas } from "../../platform/api";
 import { legend, WeekChart } from "../../platform/chart";
 import { openConfirmation } from "../../platform/form";
 import { count, percent } from "../../platform/format";
+import { queueName } from "../../platform/names";
 import { Failure, Loaded } from "../../platform/page";
 import { t } from "../settings/language";
 import { DayDialog, readDay, useRoster } from "./day";
@@ -43,7 +44,7 @@ function Coverage({ roster, zone }: { roster: Roster; zone: string }) {
     [t("Day")]: ({ from }) => dayName(dayOf(from, zone)),
     [t("Period")]: ({ from, to }) =>
       `${clockIn(from, zone)} – ${to - from >= 48 * SLOT_MS ? `${dayName(dayOf(to, zone))}, ` : ""}${clockIn(to, zone)}`,
-    [t("Queue")]: ({ queue }) => queue,
+    [t("Queue")]: ({ queue }) => queueName(queue),
     [`#${t("Missing agents, at most")}`]: ({ missing }) => (
       <Status tone="warn" word={count(missing)} />
     ),
@@ -62,7 +63,7 @@ function Coverage({ roster, zone }: { roster: Roster; zone: string }) {
       {roster.queues.map(({ queue, intervals }) => (
         <Card
           key={queue}
-          title={queue}
+          title={queueName(queue)}
           tools={[
             legend("", t("Rostered")),
             legend("warn", t("Uncovered")),
@@ -70,7 +71,7 @@ function Coverage({ roster, zone }: { roster: Roster; zone: string }) {
           ]}
         >
           <WeekChart
-            label={queue}
+            label={queueName(queue)}
             labels={intervals.map(({ at }) => dayName(dayOf(at, zone)))}
             bars={intervals.map(({ rostered }) => rostered)}
             line={intervals.map(({ needed }) => needed)}
@@ -116,7 +117,7 @@ function Shifts({ roster, days, ...props }: ShiftsProps) {
   const { members, shifts, queues } = roster;
   const cell = (day: string) => (member: Schemas["RosterMember"]) => {
     const { leave, queue, text } = readDay(shifts, member, day);
-    const tag = queues.length > 1 && queue;
+    const tag = queues.length > 1 && queueName(queue);
     return (
       <button
         type="button"

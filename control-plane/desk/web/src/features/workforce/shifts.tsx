@@ -4,6 +4,7 @@ import { type Schemas, useQuery } from "../../platform/api";
 import { clock, formatTime } from "../../platform/format";
 import { t } from "../../platform/language";
 import { ListTable } from "../../platform/list";
+import { queueName } from "../../platform/names";
 import { Page } from "../../platform/page";
 
 export function OwnShifts() {
@@ -11,7 +12,7 @@ export function OwnShifts() {
   const columns: Columns<Schemas["Shift"]> = {
     [t("Day")]: ({ started_at }) => formatTime(started_at, { dateStyle: "full" }),
     [t("Period")]: ({ started_at, ended_at }) => `${clock(started_at)} – ${clock(ended_at)}`,
-    [t("Queue")]: ({ queue }) => queue,
+    [t("Queue")]: ({ queue }) => queueName(queue),
   };
   const empty = <Empty icon="calendar" title={t("No shifts are planned for you")} />;
   return (

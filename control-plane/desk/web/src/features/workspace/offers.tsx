@@ -1,4 +1,5 @@
 // An offer is a banner above the page. The page changes only once the agent has accepted it.
+
 import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
 import { Button, type Children, dialog, Icon, type IconName, url, useNow } from "ui";
 import { ONCE } from "ui/query";
@@ -8,6 +9,7 @@ import { can, me, refreshOperations, useQuery, useUserNames } from "../../platfo
 import { Boundary } from "../../platform/boundary";
 import { duration, languageName } from "../../platform/format";
 import { t } from "../../platform/language";
+import { queueName } from "../../platform/names";
 import { setTitle } from "../../platform/page";
 import { customerName, excerptOf, iconOf, mediumName } from "../../records/conversations/names";
 import {
@@ -64,7 +66,9 @@ function Summary(
   useNow();
   const now = agent.now();
   const waited = !campaignOf(item) && t("Waited {0}", duration(now - item.entered_at));
-  const all = [...details, item.queue, languageName(item.language), waited].filter(Boolean);
+  const all = [...details, queueName(item.queue), languageName(item.language), waited].filter(
+    Boolean,
+  );
   return (
     <>
       <p class="truncate" role="alert">

@@ -1,4 +1,5 @@
 // The two panes of a call, in the inbox and on the page of a past call.
+
 import { useRef } from "preact/hooks";
 import { Badge, Button, Empty, useStore } from "ui";
 import { ONCE, SLOW } from "ui/query";
@@ -7,6 +8,7 @@ import type { Agent, Item } from "voxmesh";
 import { useQuery } from "../../platform/api";
 import { callerName, contactName } from "../../platform/format";
 import { t } from "../../platform/language";
+import { displayName } from "../../platform/names";
 import { Loaded, useTitle } from "../../platform/page";
 import { CallFacts, CallLog, ErasedNotice, useCaller } from "../../records/calls/log";
 import {
@@ -43,7 +45,7 @@ function titleOf(item: Item, name: string) {
   if (kind === "consultation") return t("Consultation about {0}", name);
   if (isTestCall(item)) return t("Test call");
   const campaign = campaignOf(item);
-  if (campaign) return `${t("Call to {0}", name)} · ${campaign}`;
+  if (campaign) return `${t("Call to {0}", name)} · ${displayName("campaign", campaign)}`;
   if (kind === "callback") return t("Call-back to {0}", name);
   return dial ? t("Call to {0}", name) : t("Call from {0}", name);
 }

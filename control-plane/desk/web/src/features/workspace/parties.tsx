@@ -1,9 +1,11 @@
 // The part of the phone's bar that says who else is in the call, and who hears the agent.
+
 import { Button, Callout, Segmented, type State, Status } from "ui";
 import type { Agent, Item } from "voxmesh";
 import { useUserNames } from "../../platform/api";
 import { resultName } from "../../platform/format";
 import { t } from "../../platform/language";
+import { queueName } from "../../platform/names";
 import { consultationOf } from "../../records/tickets/items";
 import { command } from "../../records/tickets/phone";
 
@@ -12,7 +14,7 @@ function Consultation({ agent, item }: { agent: Agent; item: Item }) {
   const consultation = consultationOf(item);
   if (!consultation) return null;
   const { to, state, held } = consultation;
-  const target = "agent" in to ? nameOf(to.agent) : "queue" in to ? to.queue : to.number;
+  const target = "agent" in to ? nameOf(to.agent) : "queue" in to ? queueName(to.queue) : to.number;
   const name = consultation.agent ? nameOf(consultation.agent) : target;
   const unanswered = state === "waiting" ? t("Waiting for {0}", name) : t("Calling {0}", name);
   return (

@@ -1,9 +1,11 @@
 // One's own account.
+
 import { Button, Card, dialog, Properties, ThemeSwitch, useStore } from "ui";
 import { ONCE, useAction } from "ui/query";
 import { can, loadMe, me, request, useQuery } from "../api";
 import { Field, FormDialog } from "../form";
 import { t } from "../language";
+import { skillName } from "../names";
 import { Failure, Page } from "../page";
 import { SavedStore } from "../saved";
 import { LanguageSwitch } from "./login";
@@ -121,7 +123,7 @@ export function AccountPage({ onLogOut }: { onLogOut: () => void }) {
           of={{
             [t("E-mail")]: user.email,
             [t("Tenant")]: tenant,
-            [t("Skills")]: Object.keys(user.rights.skills).join(", "),
+            [t("Skills")]: Object.keys(user.rights.skills).map(skillName).join(", "),
             [t("Language")]: <LanguageSwitch />,
             [t("Theme")]: <ThemeSwitch />,
             [t("Notifications")]: can("contacts") && <MailSwitch />,

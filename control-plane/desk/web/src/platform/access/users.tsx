@@ -1,11 +1,13 @@
 import { useState } from "preact/hooks";
 import { Button, Card, type Columns, Command, Dialog, dialog, Status } from "ui";
-import { ONCE, useAction } from "ui/query";
+import { ONCE, Problem, useAction } from "ui/query";
 import { loadMe, request, type Schemas, useQuery } from "../api";
 import { Check, Field, FormDialog, openConfirmation, type Values } from "../form";
 import { nearMoment } from "../format";
+import { isId } from "../ids";
 import { LANGUAGE_CODES, t } from "../language";
 import { ListTable } from "../list";
+import { MEMBER_SKILL, queueName, skillName } from "../names";
 import { Failure } from "../page";
 import { UserImport } from "./import";
 
@@ -82,23 +84,55 @@ function LoginDialog({ user }: { user: User }) {
   );
 }
 
-function Skills({ levels }: { levels: Record<string, number> }) {
-  const known = useQuery("GET /v1/centre", {}, ONCE).data?.skills ?? [];
+const isMembership = (skill: string) => skill.startsWith(MEMBER_SKILL);
+
+/** Returns the user's own skills, and then all others. */
+function useSkills(levels: Record<string, number>) {
+  const { skills = [], queues = [] } = useQuery("GET /v1/centre", {}, ONCE).data ?? {};
+  const isInUse = (skill: string) =>
+    !isMembership(skill) || queues.some(({ name }) => skill === MEMBER_SKILL + name);
+  return [...new Set([...Object.keys(levels), ...skills.filter(isInUse), ...LANGUAGE_SKILLS])];
+}
+
+interface SkillsProps {
+  levels: Record<string, number>;
+  known: string[];
+}
+
+function Memberships({ levels, known }: SkillsProps) {
+  const skills = known.filter(isMembership);
+  if (skills.length === 0) return null;
+  return (
+    <fieldset class="row wrap">
+      <legend>{t("Queues")}</legend>
+      {skills.map((skill) => (
+        <Check
+          key={skill}
+          label={queueName(skill.slice(MEMBER_SKILL.length))}
+          name={skill}
+          checked={skill in levels}
+        />
+      ))}
+    </fieldset>
+  );
+}
+
+function Skills({ levels, known }: SkillsProps) {
   const [rows, setRows] = useState(
-    Object.entries(levels).map(([name, level], key) => ({ key, name, level })),
+    Object.entries(levels).flatMap(([id, level], key) =>
+      isMembership(id) ? [] : { key, name: skillName(id), level },
+    ),
   );
   return (
     <fieldset class="stack tight">
       <legend>{t("Skills, with levels from 1 to 100")}</legend>
       <p class="small muted">
         {t(
-          "Languages are skills such as lang.de. A change reaches an agent who is logged in within five minutes.",
+          "Languages are skills too. A change reaches an agent who is logged in within five minutes.",
         )}
       </p>
       <datalist id="skills">
-        {[...known, ...LANGUAGE_SKILLS].map((skill) => (
-          <option key={skill} value={skill} />
-        ))}
+        {known.map((id) => !isMembership(id) && <option key={id} value={skillName(id)} />)}
       </datalist>
       {rows.map(({ key, name, level }) => (
         <div key={key} class="row skill">
@@ -143,6 +177,13 @@ function Skills({ levels }: { levels: Record<string, number> }) {
 function UserDialog({ user }: { user?: User }) {
   const canMail = useCanMail() && !user;
   const rights = user?.rights;
+  const own = rights?.skills ?? {};
+  const known = useSkills(own);
+  const findSkill = (name: string) => {
+    const id = known.find((id) => skillName(id) === name) ?? name;
+    if (known.includes(id) || isId(id)) return id;
+    throw new Problem(400, t("There is no skill {0}. Add it under Settings, Skills.", name));
+  };
   const roles = Object.entries(roleNames()) as [Role, string][];
   const [chosenRoles, setChosenRoles] = useState<string[]>(rights?.roles ?? []);
   const mayBeConfined = chosenRoles.every((role) => role === "agent" || role === "supervisor");
@@ -160,9 +201,10 @@ function UserDialog({ user }: { user?: User }) {
       is_confined: has("is_confined"),
       rights: {
         roles: roles.map(([role]) => role).filter(has),
-        skills: Object.fromEntries(
-          data.getAll("skill").map((name, index) => [`${name}`.trim(), levels[index] ?? 1]),
-        ),
+        skills: Object.fromEntries([
+          ...known.filter((id) => isMembership(id) && has(id)).map((id) => [id, own[id] ?? 1]),
+          ...data.getAll("skill").map((name, at) => [findSkill(`${name}`.trim()), levels[at] ?? 1]),
+        ]),
         capacity: {
           voice: Number(text("voice")),
           chat: Number(text("chat")),
@@ -201,7 +243,8 @@ function UserDialog({ user }: { user?: User }) {
           />
         ))}
       </fieldset>
-      <Skills levels={rights?.skills ?? {}} />
+      <Memberships levels={own} known={known} />
+      <Skills levels={own} known={known} />
       <div class="thirds">
         <Field
           label={t("Calls at a time")}
@@ -309,7 +352,9 @@ export function Users() {
       <div class="long">{rights.roles.map((role) => roleNames()[role]).join(", ")}</div>
     ),
     [t("Skills")]: ({ rights }) => {
-      const skills = Object.entries(rights.skills).map(([skill, level]) => `${skill} ${level}`);
+      const skills = Object.entries(rights.skills).map(([skill, level]) =>
+        isMembership(skill) ? skillName(skill) : `${skillName(skill)} ${level}`,
+      );
       return skills.length ? <div class="long">{skills.join(", ")}</div> : undefined;
     },
     [t("Login")]: login,

@@ -1,4 +1,5 @@
 // What has happened in one call.
+
 import { useEffect, useRef, useState } from "preact/hooks";
 import { Button, Callout, type Children, Icon, type IconName, Properties, url, useStore } from "ui";
 import { ONCE, useAction } from "ui/query";
@@ -8,6 +9,7 @@ import { shows } from "../../platform/changes";
 import { useFollow } from "../../platform/follow";
 import { clock, duration, initials, languageName, moment, resultName } from "../../platform/format";
 import { t } from "../../platform/language";
+import { queueName } from "../../platform/names";
 import { Failure } from "../../platform/page";
 import { useFallbackInterval } from "../../platform/polling";
 import { routeOutput } from "../tickets/audio";
@@ -105,7 +107,7 @@ export function CallFacts({ call, item }: { call?: Schemas["Call"]; item?: Item 
   const waitedMs = whole ? waitOf(whole) : ticket?.result ? ticket.wait_ms : untilAnswer;
   const isUnasked = item && (item.kind === "outbound" || campaignOf(item));
   const facts = {
-    [t("Queue")]: item?.queue ?? ticket?.queue,
+    [t("Queue")]: queueName(item?.queue ?? ticket?.queue),
     [item?.dial ? t("Caller ID") : t("Called")]: item?.dial ? item.from : item?.to,
     [t("Began")]: !item && call && moment(call.started_at),
     [t("Caller ID check")]: verification(call),
@@ -163,9 +165,9 @@ export function CallLog({
           ? t(
               "{0} transferred the call, which waited in the queue {1}.",
               nameOf(transferredBy),
-              ticket.queue,
+              queueName(ticket.queue),
             )
-          : t("Entered the queue {0}.", ticket.queue),
+          : t("Entered the queue {0}.", queueName(ticket.queue)),
       );
     if (ticket.kind === "consultation") step(at, "user", t("A consultation was requested."));
     if (ticket.result === "answered") {

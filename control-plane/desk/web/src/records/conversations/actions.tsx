@@ -1,6 +1,8 @@
 // The form of what a macro or a rule does to a conversation.
+
 import { anyOf, Select } from "ui";
 import { t } from "../../platform/language";
+import { namedOptions } from "../../platform/names";
 import { canOwn, useTargets } from "../tickets/targets";
 import { namesById, useLabels } from "./labels";
 import { PRIORITIES } from "./names";
@@ -95,12 +97,11 @@ export function ActionsFields({ value, onChange }: Props) {
       }
     />
   );
-  const queueNames = queues.map(({ name }) => name);
   const status = actions.is_spam ? "spam" : actions.status;
   return (
     <div class="stack">
       <div class="halves">
-        {field("queue", t("Queue"), anyOf(none, queueNames))}
+        {field("queue", t("Queue"), namedOptions("queue", queues))}
         {field("agent", t("Owner"), namesById(colleagues.filter(canOwn)))}
         {field("priority", t("Priority"), PRIORITIES)}
         {field("disposition", t("Outcome"), anyOf(none, dispositions))}

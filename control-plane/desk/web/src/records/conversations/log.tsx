@@ -1,4 +1,5 @@
 // The messages and the history of one conversation.
+
 import { useState } from "preact/hooks";
 import { Button, Icon, type IconName, url } from "ui";
 import { ONCE } from "ui/query";
@@ -7,6 +8,7 @@ import { shows } from "../../platform/changes";
 import { useFollow } from "../../platform/follow";
 import { moment, nearMoment, resultName } from "../../platform/format";
 import { t } from "../../platform/language";
+import { displayName, queueName } from "../../platform/names";
 import { useAuthorNames } from "./authors";
 import { textOf } from "./context";
 import { Turn } from "./message";
@@ -94,12 +96,12 @@ function describeEvent({ event, text, author }: Message, nameOf: NameOf) {
     assigned: [text, "router"].includes(author)
       ? t("Assigned to {0}.", nameOf(text))
       : t("Assigned to {0} by {1}.", nameOf(text), nameOf(author)),
-    queued: t("Entered the queue {0}.", text),
+    queued: t("Entered the queue {0}.", queueName(text)),
     closed: t("Resolved by {0}.", nameOf(author)),
     agent_requested: t("The customer asked for a person."),
     not_understood: t("The bot did not understand twice, and handed over."),
     ambiguous: t("Several answers fitted, so the bot handed over."),
-    flow_handover: t("The flow {0} handed over.", flow),
+    flow_handover: t("The flow {0} handed over.", displayName("flow", flow)),
     flow_failed: t("A flow stopped: {0}", flow),
     undelivered: t("A message was not delivered."),
     opted_out: t("The customer wants no more SMS."),

@@ -2,6 +2,7 @@ import type { IconName, State } from "ui";
 import type { Schemas } from "../../platform/api";
 import { duration, nearMoment } from "../../platform/format";
 import { t } from "../../platform/language";
+import { displayName } from "../../platform/names";
 
 export type Conversation = Schemas["ConversationView"];
 
@@ -62,7 +63,7 @@ export function mediumName({ medium, channel }: Pick<Conversation, "medium" | "c
   };
   // This channel is not configured, so reports do not know its medium.
   if (channel === VOICEMAILS) return t("Voicemail");
-  return isSms(medium) ? "SMS" : (names[medium] ?? channel);
+  return isSms(medium) ? "SMS" : (names[medium] ?? displayName("channel", channel));
 }
 
 export function stateOfConversation(conversation: Conversation): State {

@@ -1,7 +1,9 @@
 // What a macro or a rule does, in words. It is apart from the form, which agents need not download.
+
 import { type Schemas, useUserNames } from "../../platform/api";
 import { span } from "../../platform/format";
 import { t } from "../../platform/language";
+import { queueName } from "../../platform/names";
 import { useLabels } from "./labels";
 import { PRIORITIES } from "./names";
 
@@ -24,7 +26,7 @@ export function useActionsSummary() {
   return (actions: Partial<Actions>) => {
     const { priority, status, snooze_minutes: minutes } = actions;
     const settings = [
-      [t("Queue"), actions.queue],
+      [t("Queue"), queueName(actions.queue)],
       [t("Owner"), actions.agent && nameOf(actions.agent)],
       [t("Priority"), priority && PRIORITIES[priority]],
       [t("Add labels"), names(actions.add_labels)],

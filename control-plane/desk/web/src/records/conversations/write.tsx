@@ -3,6 +3,7 @@ import { navigate } from "ui/router";
 import { can, request, type Schemas, useQuery } from "../../platform/api";
 import { Field, FormDialog } from "../../platform/form";
 import { t } from "../../platform/language";
+import { displayName } from "../../platform/names";
 import { mediumName } from "./names";
 
 /** Begins an e-mail, SMS or WhatsApp conversation, if a channel can reach the contact. */
@@ -13,7 +14,7 @@ export function WriteButton({ contact }: { contact: Schemas["ContactView"] }) {
   const ways = channels.flatMap(({ name, kind, writes_to_numbers, writes_to_addresses }) =>
     [...(writes_to_addresses ? emails : []), ...(writes_to_numbers ? phones : [])].map(
       (address) => ({
-        label: `${mediumName({ medium: kind, channel: name })} (${name}): ${address}`,
+        label: `${mediumName({ medium: kind, channel: name })} (${displayName("channel", name)}): ${address}`,
         body: { contact_id: contact.id, channel: name, address },
       }),
     ),

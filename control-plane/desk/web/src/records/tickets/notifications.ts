@@ -1,6 +1,8 @@
 // Desktop notifications. They name no customer, as the system may show and keep them.
+
 import type { Item } from "voxmesh";
 import { t } from "../../platform/language";
+import { queueName } from "../../platform/names";
 import { isCall, isOffer } from "./items";
 
 const shown = new Map<string, Notification | undefined>();
@@ -40,7 +42,7 @@ export function notifyOfOffers(items: Item[]) {
   if (!wantsNotification()) return;
   for (const offer of offers.filter(({ ticket }) => !shown.has(ticket))) {
     const title = isCall(offer) ? t("Incoming call") : t("New conversation");
-    const options = { body: offer.queue, tag: offer.ticket, requireInteraction: true };
+    const options = { body: queueName(offer.queue), tag: offer.ticket, requireInteraction: true };
     shown.set(offer.ticket, notifyOnDesktop(title, options));
   }
 }

@@ -1,4 +1,5 @@
 // The queues and colleagues to whom a call or a conversation can be passed.
+
 import { useState } from "preact/hooks";
 import { Callout, Input, type State, Status } from "ui";
 import { SLOW } from "ui/query";
@@ -6,6 +7,7 @@ import { can, me, type Schemas, useQuery } from "../../platform/api";
 import type { Values } from "../../platform/form";
 import { duration } from "../../platform/format";
 import { t } from "../../platform/language";
+import { queueName } from "../../platform/names";
 import { statusOf } from "./names";
 
 const PRESENCE_INTERVAL_MS = 3000;
@@ -49,7 +51,7 @@ function describeQueue(
     : [now?.waiting, now?.oldest_s];
   return {
     target: { queue: name },
-    name,
+    name: queueName(name),
     state: isOpen ? { tone: "ok", word: t("Open") } : { tone: "idle", word: t("Closed") },
     load: waiting ? t("{0} waiting, longest {1}", waiting, duration(oldestS * 1000)) : "",
     isAbsent: !isOpen,

@@ -1,9 +1,12 @@
 // The links and the words for what the bot does.
+
 import { url } from "ui";
 import type { Schemas } from "../../../platform/api";
+import { displayName } from "../../../platform/names";
 import { t } from "../language";
 
 export type Overview = Schemas["BotOverview"];
+type TitleOf = (id: string) => string;
 export type Step = Schemas["BotStep"];
 
 export const flowHref = (name: string) => url`/settings/flows?kind=flow&edit=${name}`;
@@ -25,14 +28,14 @@ export function expectationsOf(steps: Step[]) {
   };
 }
 
-export function describeReply(reply: Schemas["BotFirstReply"]): string {
+export function describeReply(reply: Schemas["BotFirstReply"], titleOf: TitleOf): string {
   switch (reply.kind) {
     case "answer":
-      return t("Answers with {0}", reply.article);
+      return t("Answers with {0}", titleOf(reply.article));
     case "flow":
-      return t("Starts {0}", reply.name);
+      return t("Starts {0}", displayName("flow", reply.name));
     case "offer":
-      return t("Offers {0}", reply.names.join(", "));
+      return t("Offers {0}", reply.names.map(titleOf).join(", "));
     case "rephrase":
       return t("Asks for other words");
     case "handover":
@@ -43,11 +46,11 @@ export function describeReply(reply: Schemas["BotFirstReply"]): string {
 }
 
 /** Returns one phrase for each expectation of a turn. */
-export function describeTurn(turn: Partial<Schemas["BotTestTurn"]>): string[] {
+export function describeTurn(turn: Partial<Schemas["BotTestTurn"]>, titleOf: TitleOf): string[] {
   const phrases = [
-    turn.answers && t("Answers with {0}", turn.answers),
-    turn.offers?.length && t("Offers {0}", turn.offers.join(", ")),
-    turn.starts && t("Starts {0}", turn.starts),
+    turn.answers && t("Answers with {0}", titleOf(turn.answers)),
+    turn.offers?.length && t("Offers {0}", turn.offers.map(titleOf).join(", ")),
+    turn.starts && t("Starts {0}", displayName("flow", turn.starts)),
     turn.calls && t("Runs {0}", turn.calls),
     turn.asks && t("Asks {0}", turn.asks),
     turn.hands_over && t("Hands over"),

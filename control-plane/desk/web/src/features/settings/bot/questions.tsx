@@ -8,6 +8,7 @@ import { ImportDialog } from "../../../platform/import/dialog";
 import { type Message, t } from "../language";
 import { describeReply, type Overview } from "./names";
 import { useResults } from "./runs";
+import { useTitles } from "./titles";
 
 type Totals = Schemas["BotTotals"];
 type Result = Schemas["BotQuestionResult"];
@@ -46,12 +47,13 @@ function isMissed({ expected, draft: { reply } }: Result) {
 
 function ResultTable({ results, hasDrafts }: { results: Result[]; hasDrafts: boolean }) {
   const [filter, setFilter] = useState("changed");
+  const titleOf = useTitles();
   const shown = hasDrafts ? filter : "missed";
   const columns: Columns<Result> = {
     [t("Question")]: ({ question }) => <bdi title={question}>{question}</bdi>,
-    [t("Expected")]: ({ expected }) => expected ?? t("No answer"),
-    [t("Published")]: ({ published }) => describeReply(published.reply),
-    ...(hasDrafts && { [t("Draft")]: ({ draft }: Result) => describeReply(draft.reply) }),
+    [t("Expected")]: ({ expected }) => (expected ? titleOf(expected) : t("No answer")),
+    [t("Published")]: ({ published }) => describeReply(published.reply, titleOf),
+    ...(hasDrafts && { [t("Draft")]: ({ draft }: Result) => describeReply(draft.reply, titleOf) }),
   };
   const tools = hasDrafts && (
     <Segmented

@@ -1,10 +1,12 @@
 // The drafts with their differences, the verdict of the tests, publishing and its history.
+
 import { useEffect, useState } from "preact/hooks";
 import { Badge, Button, Callout, Card, type Columns, Dialog, dialog, Empty, Table } from "ui";
 import { useAction } from "ui/query";
 import { can, request, type Schemas, useQuery, useUserNames } from "../../../platform/api";
 import { Check, DangerButton, Form, FormDialog } from "../../../platform/form";
-import { moment, recently } from "../../../platform/format";
+import { languageName, moment, recently } from "../../../platform/format";
+import { displayNames } from "../../../platform/names";
 import { Failure, Loaded } from "../../../platform/page";
 import { ArticleDialog } from "../../knowledge/editor";
 import { Difference } from "../editor/history";
@@ -23,7 +25,11 @@ function useAuthorNames() {
 
 function DraftView({ draft }: { draft: Draft }) {
   const { object, text, published_text, article, is_deleted, is_outdated } = draft;
-  const [kind, name = ""] = object.split("/");
+  const [kind, name = "", language] = object.split("/");
+  const title =
+    article && language
+      ? `${article.title} · ${languageName(language)}`
+      : (displayNames.value[object] ?? object);
   const author = useAuthorNames()(draft.author);
   const mayChange = kind === "article" || can("admin");
   const edit = article ? (
@@ -36,14 +42,14 @@ function DraftView({ draft }: { draft: Draft }) {
   return (
     <li class="stack tight">
       <div class="row wrap">
-        <b>{object}</b>
+        <b>{title}</b>
         {is_deleted && <Badge tone="danger" word={t("Deleted")} />}
         <span class="small muted grow">{`${author}, ${recently(draft.updated_at)}`}</span>
         {mayChange && !is_deleted && edit}
         {mayChange && (
           <DangerButton
             title={t("Discard")}
-            warning={t("This deletes the draft of {0}.", object)}
+            warning={t("This deletes the draft of {0}.", title)}
             run={() => request("DELETE /v1/bot/drafts", { object })}
           />
         )}

@@ -8,6 +8,7 @@ import { Failure } from "../../../platform/page";
 import { t } from "../language";
 import { describeTurn, expectationsOf, type Overview, stepsOf, testsHref } from "./names";
 import { USUAL_DOCUMENT } from "./saving";
+import { useTitles } from "./titles";
 import { TurnView } from "./transcript";
 
 type Result = Schemas["BotTestResult"];
@@ -68,10 +69,10 @@ function Comparison({ result, hasDrafts }: { result: Result; hasDrafts: boolean 
 const Verdict = ({ failure }: { failure: string | null }) =>
   failure ? <Status tone="danger" word={t("Failed")} /> : <Status tone="ok" word={t("Passed")} />;
 
-function describeFailure({ published, draft }: Result) {
+function describeFailure({ published, draft }: Result, titleOf: (id: string) => string) {
   const steps = draft.turns.at(-1) ?? [];
   const said = stepsOf(steps, "say")[0]?.text.slice(0, 80);
-  const phrases = describeTurn(expectationsOf(steps));
+  const phrases = describeTurn(expectationsOf(steps), titleOf);
   const actual = phrases.join(" · ") || t("Says “{0}”", said ?? "");
   return published.failure
     ? t("The bot instead: {0}", actual)
@@ -80,6 +81,7 @@ function describeFailure({ published, draft }: Result) {
 
 function ResultRows({ result, hasDrafts }: { result: Result; hasDrafts: boolean }) {
   const { document, name, turns, draft } = result;
+  const titleOf = useTitles();
   const turn = (draft.failure ? turns[draft.turns.length - 1] : turns.at(-1)) ?? turns[0];
   const icon = turn?.hands_over ? "user" : turn?.answers || turn?.offers.length ? "book" : "route";
   const kind = draft.failure ? "failed" : undefined;
@@ -94,7 +96,7 @@ function ResultRows({ result, hasDrafts }: { result: Result; hasDrafts: boolean 
         <td>
           <span class="row secondary">
             <Icon name={icon} kind="small muted" />
-            <bdi class="truncate">{describeTurn(turn ?? {}).join(" · ")}</bdi>
+            <bdi class="truncate">{describeTurn(turn ?? {}, titleOf).join(" · ")}</bdi>
           </span>
         </td>
         <td>
@@ -105,7 +107,7 @@ function ResultRows({ result, hasDrafts }: { result: Result; hasDrafts: boolean 
         <tr class="failed cause">
           <td colSpan={3}>
             <div class="row small">
-              <bdi class="secondary truncate">{describeFailure(result)}</bdi>
+              <bdi class="secondary truncate">{describeFailure(result, titleOf)}</bdi>
               <Button
                 kind="link push"
                 onClick={() => dialog.set(<Comparison {...{ result, hasDrafts }} />)}

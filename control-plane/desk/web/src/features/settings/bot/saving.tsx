@@ -6,6 +6,7 @@ import { convert } from "../editor/draft";
 import { asList, type Values } from "../form/shape";
 import { t } from "../language";
 import { describeTurn, type expectationsOf } from "./names";
+import { useTitles } from "./titles";
 
 export const USUAL_DOCUMENT = "main";
 
@@ -25,6 +26,7 @@ export async function addTest(test: Values) {
 type RecordedTurn = { say?: string } & ReturnType<typeof expectationsOf>;
 
 export function SaveTestDialog({ test }: { test: { responses?: Values; turns: RecordedTurn[] } }) {
+  const titleOf = useTitles();
   const save = ({ text }: FormValues) => addTest({ name: text("name"), ...test });
   return (
     <FormDialog title={t("Save as a test")} submit={t("Save")} onSubmit={save}>
@@ -33,7 +35,7 @@ export function SaveTestDialog({ test }: { test: { responses?: Values; turns: Re
         {test.turns.map((turn, index) => (
           <li key={index}>
             <bdi>“{turn.say}”</bdi>
-            <p class="small secondary">{describeTurn(turn).join(" · ")}</p>
+            <p class="small secondary">{describeTurn(turn, titleOf).join(" · ")}</p>
           </li>
         ))}
       </ol>

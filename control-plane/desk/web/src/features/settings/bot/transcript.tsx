@@ -1,6 +1,8 @@
 // One turn of a simulated conversation: what the bot says, and why.
+
 import { Badge, Button, type Children, Icon, type IconName, Meter, Properties } from "ui";
 import { can } from "../../../platform/api";
+import { displayName, queueName } from "../../../platform/names";
 import { useActionsSummary } from "../../../records/conversations/actions";
 import { t } from "../language";
 import { articleHref, expectationsOf, flowHref, type Step } from "./names";
@@ -30,7 +32,7 @@ function Sources({ matches, used }: StepOf<"search"> & { used?: string }) {
             class="medium truncate"
             href={is_flow ? (can("admin") ? flowHref(name) : undefined) : articleHref(name)}
           >
-            <bdi>{title || name}</bdi>
+            <bdi>{title || displayName("flow", name)}</bdi>
           </a>
           {name === used && <span class="ok toned">{t("Used")}</span>}
           <span class="push" />
@@ -96,7 +98,7 @@ function StepView({ step }: { step: Step }) {
     case "call":
       return <Call {...step} />;
     case "flow":
-      return <Event icon="route" title={t("Starts {0}", step.name)} />;
+      return <Event icon="route" title={t("Starts {0}", displayName("flow", step.name))} />;
     case "case":
       return (
         <Event icon="case" title={t("Case")}>
@@ -118,7 +120,7 @@ function StepView({ step }: { step: Step }) {
         <Event
           icon="headset"
           title={t("Hands over")}
-          badge={step.queue && <span class="tag">{step.queue}</span>}
+          badge={step.queue && <span class="tag">{queueName(step.queue)}</span>}
         >
           <p class="lines secondary">{step.note}</p>
         </Event>

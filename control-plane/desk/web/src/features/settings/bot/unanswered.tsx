@@ -1,13 +1,16 @@
 // The questions that the bot could not answer, and what a supervisor can make of them.
+
+import { useState } from "preact/hooks";
 import { Button, Card, type Columns, dialog, Empty, Icon, Table, url } from "ui";
 import { Problem, type Query, SLOW, useAction } from "ui/query";
 import { can, refreshOperations, request, type Schemas, useQuery } from "../../../platform/api";
-import { Field, FormDialog, type Values } from "../../../platform/form";
+import { Choice, Field, FormDialog, type Values } from "../../../platform/form";
 import { count, languageName } from "../../../platform/format";
 import { language } from "../../../platform/language";
 import { Menu, MenuItem } from "../../../platform/menu";
 import { Failure, Loaded } from "../../../platform/page";
 import { ArticleDialog, findDraft, outdatedNotice } from "../../knowledge/editor";
+import { useOptions } from "../form/sources";
 import { t } from "../language";
 import { articleHref } from "./names";
 import { addTest } from "./saving";
@@ -44,10 +47,16 @@ async function addExample(name: string, wanted: string | null, question: string)
 }
 
 function UseDialog({ asked, as }: { asked: Question; as: "example" | "test" }) {
-  const articles = useQuery("POST /v1/article-searches", {}, 30 * SLOW, {
+  const closest = useQuery("POST /v1/article-searches", {}, 30 * SLOW, {
     query: asked.question,
     purpose: "public",
-  }).data?.items.map(({ article }) => article.name);
+  }).data?.items.map(({ article }) => [article.name, article.title] as const);
+  const articles = new Map([
+    ["", ""],
+    ...(closest ?? []),
+    ...Object.entries(useOptions("article") ?? {}),
+  ]);
+  const [article, setArticle] = useState(asked.closest?.name ?? "");
   const save = async ({ text }: Values) => {
     const say = text("question");
     if (as === "example") await addExample(text("article"), asked.language, say);
@@ -67,11 +76,12 @@ function UseDialog({ asked, as }: { asked: Question; as: "example" | "test" }) {
         hint={t("Remove personal data. Erasing the customer does not reach this copy.")}
         required
       />
-      <Field
+      <Choice
         label={t("Article")}
         name="article"
-        value={asked.closest?.name}
-        options={articles}
+        value={article}
+        onChange={setArticle}
+        options={[...articles]}
         required
       />
     </FormDialog>

@@ -11,6 +11,8 @@ import { Canvas, type StepView } from "./canvas";
 import { DeletionDialog } from "./deletion";
 import { type ExitsOf, exitsTo, linksOf, replaceStep, START, unusedName } from "./graph";
 
+const LABEL_CHARS_MAX = 30;
+
 export interface StepKind {
   title: Message;
   icon: IconName;
@@ -104,7 +106,7 @@ function StepForm({ name, form, grammar, fields, steps, onChange, onRename }: St
     <>
       <FieldError message={useError(path, false)} />
       <div class="fields two">
-        <Labelled path={["step-name"]} names={[]} label={t("Name")}>
+        <Labelled path={["step-name"]} names={[]} label={t("ID")}>
           {(attributes) => (
             <input
               class="input"
@@ -218,6 +220,11 @@ export function Diagram(props: BodyProps & { grammar: Grammar }) {
     };
   };
   const names = Object.keys(steps);
+  const labelOf = (name: string) => {
+    const { title, summary } = viewOf(name);
+    return `${name} · ${summary.split(" · ")[0]?.slice(0, LABEL_CHARS_MAX) || title}`;
+  };
+  const labels = Object.fromEntries(names.map((name) => [name, labelOf(name)]));
   const unused = grammar.unused?.split(" ").filter((key) => !(key in values)) ?? [];
   const stepShape = fields.steps?.type === "map" ? fields.steps.item : undefined;
   return (
@@ -249,7 +256,7 @@ export function Diagram(props: BodyProps & { grammar: Grammar }) {
         <h2 id="step-title" class="truncate" ref={heading} tabIndex={-1}>
           {selected ?? t("General")}
         </h2>
-        <FormContext value={{ error, steps: { names, kinds, add } }}>
+        <FormContext value={{ error, steps: { labels, kinds, add } }}>
           <fieldset key={selection.count} class="stack" disabled={isReadOnly}>
             {selected && stepShape?.type === "object" ? (
               <>

@@ -1,5 +1,7 @@
 // The kinds of steps that a flow has.
+
 import { language } from "../../../platform/language";
+import { queueName } from "../../../platform/names";
 import { useActionsSummary } from "../../../records/conversations/actions";
 import type { BodyProps } from "../editor/sections";
 import { asList, asText, asValues, type Json, type Values } from "../form/shape";
@@ -89,8 +91,10 @@ const RULE = { keys: `on ${RULE_KEYS}`, unused: "keywords examples title" };
 
 export function FlowDiagram(props: BodyProps) {
   const describe = useActionsSummary();
-  const summaryOf = (step: Values) =>
-    step.change ? describe(asValues(step.change)) : inOneLanguage(step[kindOf(step)]);
+  const summaryOf = (step: Values) => {
+    if (step.change) return describe(asValues(step.change));
+    return queueName(asText(step.handover)) || inOneLanguage(step[kindOf(step)]);
+  };
   const own = isRuleEvent(asText(props.values.on)) ? RULE : FLOW;
   return <Diagram {...props} grammar={{ ...SHARED, ...own, summaryOf }} />;
 }

@@ -1,5 +1,7 @@
 // The kinds of steps that a phone menu has, and their prompts.
+
 import { languageName } from "../../../platform/format";
+import { displayName, queueName } from "../../../platform/names";
 import type { BodyProps } from "../editor/sections";
 import { Labelled } from "../form/context";
 import { asText, asTexts, asValues, type Json, type Values, withKey } from "../form/shape";
@@ -26,7 +28,9 @@ function Prompts(props: {
   const hintOf = (tag: string) => {
     if (play[tag]) return t("The text is spoken only if the audio file cannot be played.");
     const [first = tag] = languages;
-    const queue = tag !== first && findUntranslated([asText(say[first]), asText(say[tag])], queues);
+    const queue =
+      tag !== first &&
+      findUntranslated([asText(say[first]), asText(say[tag])], queues.map(queueName));
     return queue
       ? t("“{0}” is the name of a queue. Check that it suits this language.", queue)
       : undefined;
@@ -61,8 +65,8 @@ function summaryOf(step: Values) {
   const prompt = promptOf(step);
   const language = step.language && languageName(asText(step.language));
   return [
-    step.queue,
-    step.calendar,
+    queueName(asText(step.queue)),
+    displayName("calendar", asText(step.calendar)),
     step.hours,
     language,
     ...asTexts(step.dial),

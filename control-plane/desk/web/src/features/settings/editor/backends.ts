@@ -1,6 +1,6 @@
 // Where each kind of object is read and written.
-import { ONCE, type Problem } from "ui/query";
-import { can, request, useQuery } from "../../../platform/api";
+import { ONCE } from "ui/query";
+import { can, request, type Schemas, useQuery } from "../../../platform/api";
 import { timeZone } from "../../../platform/format";
 
 export interface Stored {
@@ -10,6 +10,8 @@ export interface Stored {
 }
 
 export interface Found {
+  /** Of all objects of its kind, if they can have names. */
+  ids?: string[];
   stored?: Stored;
   /** Its draft on the server, which the bot's tests use. */
   pending?: { text: string; version: number; isOutdated: boolean };
@@ -44,13 +46,30 @@ export type TelephonyKind = (typeof TELEPHONY)[number];
 type DocumentKind = "channel" | "flow" | "connector" | "webhook" | "pack" | "market" | "settings";
 export type Kind = TelephonyKind | DocumentKind | "campaign" | "test";
 
+/** The others are one of a kind, or have the code of their language or country as their id. */
+const NAMED = [
+  "queue",
+  "calendar",
+  "menu",
+  "channel",
+  "flow",
+  "connector",
+  "webhook",
+  "campaign",
+  "test",
+] as const;
+export const asNamed = (kind: Kind) => NAMED.find((it) => it === kind);
+
 const numbered = ({ text, version = 0, dry_run }: Write) => ({ text, version: +version, dry_run });
+
+const idsOf = (all: { kind?: string; name: string }[], kind?: string) =>
+  all.flatMap((it) => (it.kind === kind ? it.name : []));
 
 const documents = (kind: DocumentKind): Backend => ({
   async find(name) {
     const { items } = await request("GET /v1/documents", {});
     const found = items.find((it) => it.kind === kind && it.name === name);
-    return { stored: found && { ...found, hasSecret: found.has_secret } };
+    return { ids: idsOf(items, kind), stored: found && { ...found, hasSecret: found.has_secret } };
   },
   put: (name, write) =>
     request(
@@ -65,7 +84,12 @@ const telephony = (kind: TelephonyKind): Backend => ({
   async find(name) {
     const { objects, access, problem } = await request("GET /v1/telephony", {});
     const stored = objects.find((it) => it.kind === kind && it.name === name);
-    return { stored, set: stored?.set, problem: access === "write" ? null : problem };
+    return {
+      ids: idsOf(objects, kind),
+      stored,
+      set: stored?.set,
+      problem: access === "write" ? null : problem,
+    };
   },
   async put(name, { text, version = "", dry_run }) {
     const body = { text, version: `${version}`, dry_run };
@@ -76,13 +100,11 @@ const telephony = (kind: TelephonyKind): Backend => ({
 });
 
 const campaigns: Backend = {
-  find: async (id) =>
-    !id
-      ? {}
-      : request("GET /v1/campaigns/{id}", { id }).then(
-          (stored) => ({ stored }),
-          (error: Problem) => (error.status === 404 ? {} : Promise.reject(error)),
-        ),
+  async find(id) {
+    const ids = idsOf((await request("GET /v1/campaigns", {})).items);
+    const stored = ids.includes(id) ? await request("GET /v1/campaigns/{id}", { id }) : undefined;
+    return { ids, stored };
+  },
   put: (id, write) => request("PUT /v1/campaigns/{id}", { id }, numbered(write)).then(() => id),
   remove: (id) => request("DELETE /v1/campaigns/{id}", { id }),
 };
@@ -103,7 +125,7 @@ const live: Backend = {
 const tests: Backend = {
   async find(name) {
     const { items } = await request("GET /v1/bot/tests", {});
-    return { stored: items.find((it) => it.name === name) };
+    return { ids: idsOf(items), stored: items.find((it) => it.name === name) };
   },
   put: (id, write) => request("PUT /v1/bot/tests/{id}", { id }, numbered(write)).then(() => id),
   remove: (id) => request("DELETE /v1/bot/tests/{id}", { id }),
@@ -112,23 +134,25 @@ const tests: Backend = {
 /** Publishing or deleting such a document here also ends its draft. */
 function withDrafts(kind: DocumentKind): Backend {
   const plain = documents(kind);
-  const findPending = async (name: string) => {
+  const listDrafts = async () =>
+    (await request("GET /v1/bot/drafts", { prefix: `${kind}/` })).items;
+  const findPending = (name: string, drafts: Schemas["BotDraft"][]) => {
     const object = `${kind}/${name}`;
-    const { items } = await request("GET /v1/bot/drafts", { prefix: object });
-    const { text, version = 0, is_outdated } = items.find((it) => it.object === object) ?? {};
+    const { text, version = 0, is_outdated } = drafts.find((it) => it.object === object) ?? {};
     return typeof text === "string"
       ? { text, version, isOutdated: Boolean(is_outdated) }
       : undefined;
   };
   const discard = async (name: string, seen?: number) => {
-    const { version } = (await findPending(name)) ?? {};
+    const { version } = findPending(name, await listDrafts()) ?? {};
     if (version && version === (seen ?? version))
       await request("DELETE /v1/bot/drafts", { object: `${kind}/${name}`, version });
   };
   return {
     async find(name) {
-      const [found, pending] = await Promise.all([plain.find(name), findPending(name)]);
-      return { ...found, pending };
+      const [found, drafts] = await Promise.all([plain.find(name), listDrafts()]);
+      const ids = [...(found.ids ?? []), ...drafts.map(({ object }) => object.split("/")[1] ?? "")];
+      return { ...found, ids, pending: findPending(name, drafts) };
     },
     async put(name, { pendingVersion = 0, ...write }) {
       await plain.put(name, write);

@@ -1,5 +1,5 @@
 // Describes how two versions of a document differ, with the labels of its form.
-import { findChoice, findSpec } from "../form/fields";
+import { findChoice, findSpec, type Source } from "../form/fields";
 import {
   asList,
   asValues,
@@ -19,6 +19,8 @@ export interface Subject {
 export interface Wording {
   t: (message: Message, ...values: string[]) => string;
   languageName: (code: string) => string;
+  /** Returns the name of what a value from this list refers to. */
+  nameOf?: (source: Source | undefined, id: string) => string;
 }
 
 export interface Change {
@@ -48,12 +50,15 @@ export function describeChanges(
   before: Values,
   after: Values,
   { form, fields }: Subject,
-  { t, languageName }: Wording,
+  { t, languageName, nameOf = (_, id) => id }: Wording,
 ): Change[] {
   function enter(at: Position, key: string): Position {
     if (isMap(at)) {
       const isByLanguage = at.shape?.type === "text" || /^(say|play)$/.test(`${at.names.at(-1)}`);
-      const place = [...at.place, isByLanguage ? languageName(key) : key];
+      const place = [
+        ...at.place,
+        isByLanguage ? languageName(key) : nameOf(findSpec(at.names)?.keySource, key),
+      ];
       return { shape: itemOf(at), names: at.names, place };
     }
     const names = [...at.names, key];
@@ -74,7 +79,7 @@ export function describeChanges(
     }
     if (findSpec(at.names)?.source === "language") return languageName(`${value}`);
     const choice = findChoice(at.names, `${value}`);
-    return choice ? t(choice) : `${value}`;
+    return choice ? t(choice) : nameOf(findSpec(at.names)?.source, `${value}`);
   }
 
   const added = ({ place }: Position, text: string) => ({

@@ -65,6 +65,8 @@ export const keptName = (kind: Kind, origin: string) => storageOf(`${kind}/${ori
 interface DraftOptions {
   kind: Kind;
   name: string;
+  /** Of a new object, which `name` is the id for. */
+  typedName: string;
   /** Tells the drafts of new objects apart. */
   origin: string;
   opened: Opened;
@@ -73,6 +75,8 @@ interface DraftOptions {
   secrets: Pick<Write, "secret" | "secret_parts">;
   /** Otherwise the draft is checked only after saving has failed. */
   checksAlways: boolean;
+  /** Stores what is not in the text, once the object exists. */
+  saveRest: (name: string) => Promise<void>;
 }
 
 export function useDraft(options: DraftOptions) {
@@ -93,8 +97,8 @@ export function useDraft(options: DraftOptions) {
     (!draft.isText && JSON.stringify(draft.values) !== JSON.stringify(base.draft.values));
   // A later effect would not run if the page is left right after a change.
   useLayoutEffect(
-    () => (isEdited ? storage.write(draft, options.name, version) : storage.remove()),
-    [draft, isEdited, version, name],
+    () => (isEdited ? storage.write(draft, options.typedName, version) : storage.remove()),
+    [draft, isEdited, version, options.typedName],
   );
 
   useEffect(() => {
@@ -135,7 +139,8 @@ export function useDraft(options: DraftOptions) {
   }
 
   /** Stores a text in place of a version, and returns the object's name. */
-  async function write(text: string, replaced: Stored["version"] | undefined, sent = secrets) {
+  async function write(text: string, replaced: Stored["version"] | undefined, isRestore = false) {
+    const sent = isRestore ? {} : secrets;
     const seen = base.pending && { pendingVersion: base.pending.version };
     const saved = await backend.put(name, {
       text,
@@ -144,8 +149,12 @@ export function useDraft(options: DraftOptions) {
       ...sent,
       ...seen,
     });
-    await adopt(await backend.find(saved));
-    refreshLists();
+    try {
+      if (!isRestore) await options.saveRest(saved);
+    } finally {
+      await adopt(await backend.find(saved));
+      refreshLists();
+    }
     return saved;
   }
 
@@ -154,6 +163,7 @@ export function useDraft(options: DraftOptions) {
     const { pending } = overwritten ?? base;
     await backend.putPending?.(name, { text, version: replaced, dry_run: false }, pending?.version);
     await adopt(await backend.find(name));
+    await options.saveRest(name);
     return name;
   }
 
@@ -190,7 +200,7 @@ export function useDraft(options: DraftOptions) {
     }
   }
 
-  const restore = (text: string) => write(text, base.stored?.version, {});
+  const restore = (text: string) => write(text, base.stored?.version, true);
   const discard = async () => adopt(isNew ? {} : await backend.find(name));
   return {
     ...{ draft, setDraft, error, conflict, isBusy, isEdited, stored: base.stored },

@@ -1,4 +1,5 @@
 // The page that edits one document or telephony object, as a form or as TOML.
+
 import type { ComponentType } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { Badge, Button, Callout, type Children, dialog, Icon, Skeleton } from "ui";
@@ -7,13 +8,13 @@ import { navigate } from "ui/router";
 import { request, useQuery } from "../../../platform/api";
 import { DangerButton } from "../../../platform/form";
 import { isEnter } from "../../../platform/keys";
-import { toName } from "../../../platform/name";
+import { displayName } from "../../../platform/names";
 import { Failure, Page, useTitle } from "../../../platform/page";
 import { FormContext, Labelled } from "../form/context";
 import { type Fields, formFields, type Json, type Values, withKey } from "../form/shape";
 import { reword } from "../form/wording";
 import { type Message, t } from "../language";
-import { backendOf, type Kind } from "./backends";
+import { asNamed, backendOf, type Kind } from "./backends";
 import type { Subject } from "./differences";
 import {
   convert,
@@ -26,6 +27,7 @@ import {
 } from "./draft";
 import { Comparison, HistoryDialog } from "./history";
 import { useLeavingQuestion } from "./leaving";
+import { findByName, NAME_CHARS_MAX, newId, RenameButton, storeName } from "./naming";
 import { SecretFields, secretsOf, toWrite } from "./secrets";
 import { type BodyProps, Sections } from "./sections";
 import { UndoButtons, useUndo } from "./undo";
@@ -37,7 +39,7 @@ export interface EditorProps {
   kind: Kind;
   /** Of the stored object, or a proposal for a new one. */
   name: string;
-  /** The title of a new object. Without it, the name is fixed. */
+  /** The title of a new object. Without it, `name` is the id. */
   newTitle?: string;
   /** Default: the name. */
   title?: string;
@@ -68,18 +70,15 @@ export interface EditorProps {
   fitsBody?: (values: Values) => boolean;
   /** It offers no draft for the bot's tests. */
   hidesDrafts?: boolean;
+  /** What the body edits outside the text. */
+  extra?: { isEdited: boolean; save: (name: string) => Promise<void>; discard: () => void };
 }
 
-function NameField(props: { typed: string; name: string; onChange: (typed: string) => void }) {
-  const { typed, name, onChange } = props;
+function NameField(props: { typed: string; onChange: (typed: string) => void }) {
+  const { typed, onChange } = props;
   const input = useRef<HTMLInputElement>(null);
   useEffect(() => void (typed || input.current?.focus()), []);
-  const hint =
-    name === typed
-      ? name
-        ? undefined
-        : t("This is required.")
-      : t("It will be stored as {0}.", name);
+  const hint = typed.trim() ? undefined : t("This is required.");
   return (
     <div class="fields">
       <Labelled path={["name"]} names={[]} label={t("Name")} hint={hint}>
@@ -88,6 +87,8 @@ function NameField(props: { typed: string; name: string; onChange: (typed: strin
             class="input"
             autocomplete="off"
             required
+            dir="auto"
+            maxLength={NAME_CHARS_MAX}
             ref={input}
             value={typed}
             onInput={({ currentTarget }) => onChange(currentTarget.value)}
@@ -151,9 +152,14 @@ const PLAIN_ERRORS: [RegExp, Message][] = [
   [/missing field/, "This is required."],
 ];
 
+const nameTaken = () => ({
+  path: "name",
+  label: "Name" as const,
+  message: t("Something else has this name."),
+});
+
 function describeError(error: Problem | undefined, isNew: boolean, form: string, fields: Fields) {
-  if (isNew && error?.reason === "VERSION_MISMATCH")
-    return { path: "name", label: "Name" as const, message: t("Something else has this name.") };
+  if (isNew && error?.reason === "VERSION_MISMATCH") return nameTaken();
   const found = locate(error);
   if (!found) return undefined;
   const { label, message } = reword(found, form, fields, t);
@@ -233,7 +239,16 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
   const origin = newTitle ? `new ${newTitle}` : props.name;
   const [typedName, setTypedName] = useState(() => keptName(kind, origin) ?? props.name);
   const [typedSecrets, setTypedSecrets] = useState<string[]>([]);
-  const name = newTitle ? toName(typedName, kind === "menu") : props.name;
+  const named = asNamed(kind);
+  const { ids = [] } = opened;
+  const typed = typedName.trim();
+  const name = newTitle ? typed && (named ? newId(named, typed, ids) : typed) : props.name;
+  const isTaken = Boolean(newTitle && named && findByName(named, typed, ids));
+  const lacksName = newTitle && (!name || isTaken);
+  const saveRest = async (id: string) => {
+    if (newTitle && named) await storeName(named, id, typed);
+    await props.extra?.save(id);
+  };
   const form =
     { channel: `${opened.draft.values.kind}`, settings: props.name }[kind as string] ?? kind;
   const fields = useMemo(() => formFields(props.schemas, form, kind === "channel"), [form]);
@@ -247,6 +262,8 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
       checksAlways: Boolean(props.Diagram) && !isPlain,
     },
     origin,
+    typedName,
+    saveRest,
     secrets: toWrite(secrets.current, typedSecrets),
   });
   const { draft, stored } = state;
@@ -255,10 +272,10 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
   const { page, isSaved, save, showError, showName } = useSaving(props, state, () =>
     setTypedSecrets([]),
   );
-  const isEdited = state.isEdited || typedSecrets.some(Boolean);
+  const isEdited = state.isEdited || typedSecrets.some(Boolean) || Boolean(props.extra?.isEdited);
   const isReadOnly = Boolean(opened.set || opened.problem);
-  const title = newTitle ?? props.title ?? name;
-  const error = describeError(state.error, Boolean(newTitle), form, fields);
+  const title = newTitle ?? props.title ?? displayName(kind, name);
+  const error = isTaken ? nameTaken() : describeError(state.error, Boolean(newTitle), form, fields);
   const label = error?.path === "secret" ? secrets.current[0]?.label : error?.label;
   const values = { ...opened.defaults, ...draft.values };
   const storedName = stored && name;
@@ -278,7 +295,7 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
   const body: BodyProps = {
     ...{ form, fields, values, storedName, onUpdate: update },
     onChange: (key, value) => update(key, () => value),
-    nameField: newTitle && <NameField typed={typedName} name={name} onChange={setTypedName} />,
+    nameField: newTitle && <NameField typed={typedName} onChange={setTypedName} />,
     secretFields: (
       <SecretFields
         secrets={secrets.current}
@@ -303,6 +320,11 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
     refreshLists();
     navigate(href);
   };
+  const discard = async () => {
+    await state.discard();
+    setTypedSecrets([]);
+    props.extra?.discard();
+  };
   const main = (
     <main class="pane editor-page" id="content" tabIndex={-1}>
       <header class="topbar">
@@ -317,6 +339,7 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
         <h1 class="truncate">{title}</h1>
         {isEdited && <Badge tone="warn" word={t("Draft")} />}
         <span class="row push wrap">
+          {!newTitle && named && <RenameButton kind={named} id={name} ids={ids} />}
           {!newTitle && (
             <Button icon="log" onClick={() => dialog.set(history)}>
               {t("Versions")}
@@ -351,7 +374,7 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
         }}
         onSubmit={(event) => {
           event.preventDefault();
-          if (newTitle && !name) showName();
+          if (lacksName) showName();
           else save();
         }}
       >
@@ -401,12 +424,12 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
           {parent && props.canDelete && stored && !isReadOnly && (
             <DangerButton
               title={t("Delete")}
-              warning={t("{0} stops working at once.", name)}
+              warning={t("{0} stops working at once.", displayName(kind, name))}
               run={() => remove(parent.href)}
             />
           )}
           {isEdited && (
-            <Button kind="large" onClick={() => state.discard().then(() => setTypedSecrets([]))}>
+            <Button kind="large" onClick={discard}>
               {t("Discard")}
             </Button>
           )}
@@ -414,7 +437,7 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
             <Button
               kind="large"
               disabled={state.isBusy}
-              onClick={() => (newTitle && !name ? showName() : save(false, true))}
+              onClick={() => (lacksName ? showName() : save(false, true))}
             >
               {t("Save as a draft")}
             </Button>
@@ -475,7 +498,7 @@ export function Editor(props: EditorProps) {
     return <OpenEditor {...props} opened={opened} schemas={forms.data.schemas} />;
   const failure = error ?? forms.error;
   return (
-    <Page title={props.newTitle ?? props.title ?? props.name}>
+    <Page title={props.newTitle ?? props.title ?? displayName(props.kind, props.name)}>
       {failure ? <Failure error={failure} /> : <Skeleton label={t("Loading")} />}
     </Page>
   );

@@ -1,10 +1,13 @@
 // The earlier versions of an object, and how two versions differ.
+
 import { useEffect, useState } from "preact/hooks";
 import { Button, closeDialog, Dialog, Empty, Scroll, Skeleton } from "ui";
 import { ONCE, useAction } from "ui/query";
 import { type Schemas, useQuery, useUserNames } from "../../../platform/api";
 import { languageName, moment } from "../../../platform/format";
+import { displayName } from "../../../platform/names";
 import { Failure, Loaded } from "../../../platform/page";
+import { referenceName } from "../form/sources";
 import { t } from "../language";
 import { diff } from "./diff";
 import { type Change, describeChanges, type Subject } from "./differences";
@@ -39,7 +42,13 @@ export function Comparison(props: { subject: Subject; before: string; after: str
     let isCurrent = true;
     setChanges(undefined);
     Promise.all([convert(before), convert(after)])
-      .then(([old, now]) => describeChanges(old.values, now.values, subject, { t, languageName }))
+      .then(([old, now]) =>
+        describeChanges(old.values, now.values, subject, {
+          t,
+          languageName,
+          nameOf: referenceName,
+        }),
+      )
       // The lines are shown instead.
       .catch(() => [])
       .then((found) => isCurrent && setChanges(found));
@@ -71,6 +80,7 @@ export function useAuthors() {
   const nameOf = useUserNames();
   return ({ author }: Revision) => {
     if (author === "command") return t("Command line");
+    if (author.startsWith("token:")) return `token:${displayName("token", author.slice(6))}`;
     return author ? nameOf(author) : t("Outside of desk");
   };
 }

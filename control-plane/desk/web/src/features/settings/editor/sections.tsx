@@ -23,7 +23,9 @@ export interface BodyProps {
   undoButtons?: Children;
 }
 
-export function Sections({ form, fields, values, onChange, nameField, secretFields }: BodyProps) {
+/** The children end the first section. */
+export function Sections(props: BodyProps & { children?: Children }) {
+  const { form, fields, values, onChange, nameField, secretFields } = props;
   const layout = LAYOUTS[form] ?? [["General", Object.keys(fields).join(" ")]];
   const placed = layout.flatMap(([, keys]) => keys.split(" "));
   const rest = Object.keys(fields).filter((key) => !placed.includes(key));
@@ -36,6 +38,7 @@ export function Sections({ form, fields, values, onChange, nameField, secretFiel
           {index === 0 && nameField}
           <Grid {...grid} only={keys.split(" ")} />
           {keys.includes("SECRETS") && secretFields}
+          {index === 0 && props.children}
         </section>
       ))}
       {rest.length > 0 && (

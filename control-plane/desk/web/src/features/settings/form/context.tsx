@@ -22,7 +22,7 @@ export interface FormState {
   error?: { path: string; message: string };
   /** The steps of a diagram, the kinds of new ones, and a function that adds and selects one. */
   steps?: {
-    names: string[];
+    labels: Record<string, string>;
     kinds: Record<string, string>;
     add: (kind: string, link: (name: string) => void, next: string) => void;
   };

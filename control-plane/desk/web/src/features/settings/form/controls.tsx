@@ -19,7 +19,7 @@ import {
 } from "./context";
 import { findChoice, type Source } from "./fields";
 import { asText, asTexts, asValues, type Json, type Shape, withKey } from "./shape";
-import { languageOptions, useOptions, useReceivers } from "./sources";
+import { languageOptions, referenceName, useOptions, useReceivers } from "./sources";
 
 /** The value of the options that add a step. No name has a colon. */
 const NEW_STEP = "new:";
@@ -54,7 +54,7 @@ export function Reference(props: {
   };
   if (!options) return <input class="input" value={value} onChange={choose} {...attributes} />;
   const isObject = ["queue", "calendar", "menu", "mailbox", "step"].includes(source);
-  const missing = isObject ? t("{0} (does not exist)", value) : value;
+  const missing = isObject ? t("{0} (does not exist)", referenceName(source, value)) : value;
   const kinds = Object.entries(source === "step" ? (steps?.kinds ?? {}) : {});
   return (
     <select class="input" value={value} onChange={choose} {...attributes}>
@@ -258,11 +258,16 @@ export function ChoiceField(props: FieldProps<Shape & { type: "choice" }>) {
 }
 
 /** A list of words or numbers. Enter adds one, and a pasted text adds each of its lines. */
-export function ChipsField(props: FieldProps<Shape & { type: "list" | "map" }>) {
+export function ChipsField(
+  props: FieldProps<Shape & { type: "list" | "map" }> & { nameOf?: (entry: string) => string },
+) {
   const { source, example, empty, complete } = specOf(props);
   const listId = useId();
   const entries = asTexts(props.value);
-  const offered = Object.entries(useOptions(source) ?? {});
+  const options = useOptions(source) ?? {};
+  const offered = Object.entries(options);
+  const isLanguage = source === "language";
+  const { nameOf = (id) => (Object.hasOwn(options, id) && options[id]) || id } = props;
   const change = (all: string[]) =>
     props.onChange([...new Set(all)].map((it) => (props.shape.item.type === "number" ? +it : it)));
   const add = (input: HTMLInputElement, text = input.value) => {
@@ -284,10 +289,10 @@ export function ChipsField(props: FieldProps<Shape & { type: "list" | "map" }>) 
               key={entry}
               type="button"
               class="chip"
-              aria-label={t("Remove {0}", entry)}
+              aria-label={t("Remove {0}", isLanguage ? entry : nameOf(entry))}
               onClick={() => change(entries.filter((other) => other !== entry))}
             >
-              <bdi class="truncate">{source === "language" ? languageName(entry) : entry}</bdi>
+              <bdi class="truncate">{isLanguage ? languageName(entry) : nameOf(entry)}</bdi>
               <Icon name="close" kind="small" />
             </button>
           ))}
@@ -320,7 +325,9 @@ export function ChipsField(props: FieldProps<Shape & { type: "list" | "map" }>) 
           )}
           {source && (
             <datalist id={listId}>
-              <Options of={Object.fromEntries(offered.filter(([it]) => !entries.includes(it)))} />
+              {offered.map(
+                ([id, name]) => !entries.includes(id) && <option key={id} value={name} />,
+              )}
             </datalist>
           )}
         </span>

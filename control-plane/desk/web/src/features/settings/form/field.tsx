@@ -2,6 +2,7 @@
 import { useContext, useRef, useState } from "preact/hooks";
 import { Button, type Children } from "ui";
 import { languageName } from "../../../platform/format";
+import { freeId } from "../../../platform/ids";
 import { t } from "../language";
 import {
   AddButton,
@@ -38,7 +39,8 @@ import {
   withKey,
 } from "./shape";
 import { AddSkill } from "./skills";
-import { DaysField, WeekField } from "./times";
+import { referenceName } from "./sources";
+import { AddChineseHolidays, DaysField, WeekField } from "./times";
 
 /** Of more entries, each is folded at first. */
 const UNFOLDED_MAX = 3;
@@ -161,6 +163,7 @@ function ListField(props: CollectionProps) {
         {...props}
         onClick={() => onChange([...entries, specOf(props).entry ?? initialValue(shape.item)])}
       />
+      {specOf(props).control === "holidays" && <AddChineseHolidays {...props} />}
     </Group>
   );
 }
@@ -203,10 +206,11 @@ function MapKey(
 
 function MapField(props: CollectionProps) {
   const { shape, path, names, onChange } = props;
-  const { key = "Name", item = "Value", control, keySource } = specOf(props);
+  const { key = "Name", item = "Value", control, keySource, newKey: base } = specOf(props);
   const values = asValues(props.value);
-  const newKey =
-    (control === "digits" && [..."1234567890"].find((digit) => !(digit in values))) || "";
+  const newKey = base
+    ? freeId(base, base, (id) => id in values)
+    : (control === "digits" && [..."1234567890"].find((digit) => !(digit in values))) || "";
   const add = (key: string) => onChange({ ...values, [key]: initialValue(shape.item) });
   // Objects sort keys that are numbers, so a renamed entry would move away from the focus.
   const order = useRef<string[]>([]);
@@ -227,12 +231,14 @@ function MapField(props: CollectionProps) {
             onRename={(to) => order.current.splice(index, 1, to)}
           />
         );
-        const isOpen = entries.length <= UNFOLDED_MAX || name === "";
+        const title = (base && asText(asValues(value).title)) || referenceName(keySource, name);
+        const isOpen =
+          entries.length <= UNFOLDED_MAX || name === "" || Boolean(base && title === name);
         return (
           <div key={index} class="entry row">
             {hasMembers(shape.item) ? (
               <Folded
-                title={(keySource === "language" ? languageName(name) : name) || t(key)}
+                title={(keySource === "language" ? languageName(name) : title) || t(key)}
                 paths={[own.path]}
                 isOpen={isOpen}
               >
@@ -246,7 +252,7 @@ function MapField(props: CollectionProps) {
               </div>
             )}
             <RemoveButton
-              name={name || t(key)}
+              name={title || t(key)}
               onClick={() => onChange(withKey(values, name, undefined))}
             />
           </div>

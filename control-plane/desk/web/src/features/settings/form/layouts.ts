@@ -36,7 +36,7 @@ export const LAYOUTS: Record<string, Layout> = {
     ["Data and actions", "lookup actions"],
   ],
   queue: [
-    ["General", "calendar steps"],
+    ["General", "calendar"],
     ["Waiting", "target_s max_wait_s max_waiting priority_s hold_music"],
     ["Agents", "ring_s wrap_s last_agent_s"],
   ],

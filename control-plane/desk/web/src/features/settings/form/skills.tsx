@@ -1,9 +1,10 @@
 // Adds a skill to a form: one that exists, or a new one.
 import { dialog } from "ui";
 import { can } from "../../../platform/api";
-import { FormDialog, NameField, type Values } from "../../../platform/form";
+import { FormDialog, type Values } from "../../../platform/form";
 import { backendOf } from "../editor/backends";
 import { convert, refreshLists } from "../editor/draft";
+import { checkUnused, NameInput, newId, storeName } from "../editor/naming";
 import { t } from "../language";
 import { Options } from "./controls";
 import { asTexts } from "./shape";
@@ -14,11 +15,15 @@ const NEW_SKILL = "new:";
 
 function NewSkillDialog({ onAdd }: { onAdd: (skill: string) => void }) {
   const create = async (entered: Values) => {
-    const skill = entered.text("name");
+    const name = entered.text("name").trim();
     const backend = backendOf("centre", "settings");
     const { stored } = await backend.find("settings");
     const centre = await convert(stored?.text ?? "");
-    const skills = [...new Set([...asTexts(centre.values.skills), skill])];
+    const known = asTexts(centre.values.skills);
+    checkUnused("skill", name, known);
+    const skill = newId("skill", name, known);
+    await storeName("skill", skill, name);
+    const skills = [...known, skill];
     const { text } = await convert(centre.text, { ...centre.values, skills });
     await backend.put("settings", { text, version: stored?.version, dry_run: false });
     refreshLists();
@@ -26,7 +31,7 @@ function NewSkillDialog({ onAdd }: { onAdd: (skill: string) => void }) {
   };
   return (
     <FormDialog title={t("New skill")} submit={t("Add")} onSubmit={create}>
-      <NameField example="billing" />
+      <NameInput />
     </FormDialog>
   );
 }

@@ -1,10 +1,12 @@
 // The lists from which references are chosen.
+
 import { useContext } from "preact/hooks";
 import { optionsOf } from "ui";
 import { ONCE } from "ui/query";
 import { can, useQuery } from "../../../platform/api";
 import { languageName } from "../../../platform/format";
 import { LANGUAGE_CODES, locale } from "../../../platform/language";
+import { displayName, type NameKind, namedOptions, skillName } from "../../../platform/names";
 import { namesById } from "../../../records/conversations/labels";
 import { t } from "../language";
 import type { Site } from "../telephony/starters";
@@ -42,6 +44,18 @@ const cached: Record<string, Record<string, string>> = {};
 export const useTelephony = (isWanted = true) =>
   useQuery("GET /v1/telephony", isWanted ? {} : null, ONCE);
 
+const NAMED: Partial<Record<Source, NameKind>> = {
+  ...{ queue: "queue", calendar: "calendar", menu: "menu", skill: "skill", flow: "flow" },
+  ...{ mailbox: "channel", channel: "channel", do_not_call_list: "do_not_call_list" },
+};
+
+/** Returns the name of the object that a value of a list refers to, or else the value. */
+export function referenceName(source: Source | undefined, id: string) {
+  const kind = source && NAMED[source];
+  if (kind === "skill") return skillName(id);
+  return kind ? displayName(kind, id) : id;
+}
+
 /** Returns the names by value, or nothing while they are unknown. */
 export function useOptions(source: Source | undefined): Record<string, string> | undefined {
   const is = (...sources: Source[]) => sources.some((it) => it === source);
@@ -56,6 +70,17 @@ export function useOptions(source: Source | undefined): Record<string, string> |
   const forms = useQuery("GET /v1/forms", is("event") ? {} : null, ONCE).data;
   const caseTypes = useQuery("GET /v1/case-types", is("caseType") ? {} : null, ONCE).data?.types;
   const users = useQuery("GET /v1/users", is("user") && can("admin") ? {} : null, ONCE).data?.items;
+  const documents = useQuery(
+    "GET /v1/documents",
+    is("flow") && can("admin") ? {} : null,
+    ONCE,
+  ).data;
+  const articles = useQuery("GET /v1/article-titles", is("article") ? {} : null, ONCE).data;
+  const blocked = useQuery(
+    "GET /v1/do-not-call-lists",
+    is("do_not_call_list") ? {} : null,
+    ONCE,
+  ).data;
   const { steps } = useContext(FormContext);
   const fixed = source && FIXED[source];
   if (fixed) {
@@ -63,6 +88,9 @@ export function useOptions(source: Source | undefined): Record<string, string> |
     return cached[source];
   }
   if (owners) return namesById(owners);
+  if (articles) return byName(Object.entries(articles.titles));
+  if (caseTypes) return byName(Object.entries(caseTypes).map(([id, { title }]) => [id, title]));
+  if (is("step")) return steps?.labels;
   const named = objects?.filter(({ kind }) => kind === source).map(({ name }) => name);
   const skills = objects?.find(({ kind }) => kind === "centre")?.values.skills;
   const lists: Partial<Record<Source, string[]>> = {
@@ -74,12 +102,13 @@ export function useOptions(source: Source | undefined): Record<string, string> |
     channel: channels?.map(({ name }) => name),
     channelKind: channels?.map(({ kind }) => kind),
     event: forms?.webhook_events,
-    caseType: caseTypes && Object.keys(caseTypes),
+    flow: documents?.items.flatMap(({ kind, name }) => (kind === "flow" ? name : [])),
+    do_not_call_list: blocked?.items.map(({ id }) => id),
     user: users?.map(({ email }) => email),
-    step: steps?.names,
   };
   const list = source && lists[source];
-  return list && optionsOf(list);
+  const kind = source && NAMED[source];
+  return list && (kind ? namedOptions(kind, list) : optionsOf(list));
 }
 
 /** Returns the URLs at which desk takes what the steps of a menu send. */
@@ -103,7 +132,8 @@ export function useFirstQueue() {
 export function useSite(): Site {
   const first = useFirstQueue();
   const [calendar] = Object.keys(useOptions("calendar") ?? {});
-  const queues = [...new Set([first, ...Object.keys(useOptions("queue") ?? {})])];
+  const names = useOptions("queue") ?? {};
+  const queues = [...new Set([first, ...Object.keys(names)])];
   const { lookup, voicemail } = useReceivers();
-  return { queues, calendar, lookup, voicemail: `${voicemail}?queue=${first}` };
+  return { queues, names, calendar, lookup, voicemail: `${voicemail}?queue=${first}` };
 }

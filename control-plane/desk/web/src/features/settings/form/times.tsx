@@ -4,8 +4,16 @@ import { Button } from "ui";
 import { DAY_MS, formatTime } from "../../../platform/format";
 import { t } from "../language";
 import { type FieldProps, Group, RemoveButton, specOf } from "./context";
-import { StringField } from "./controls";
-import { asText } from "./shape";
+import { Options, StringField } from "./controls";
+import {
+  chineseHolidays,
+  type LunarDay,
+  type LunarDays,
+  type LunarSystem,
+  readLunar,
+  writeLunar,
+} from "./lunar";
+import { asList, asText, asValues } from "./shape";
 import { type Period, readWeek, writeWeek } from "./week";
 
 const MONDAY = Date.UTC(2024, 0, 1, 12);
@@ -85,7 +93,7 @@ export function WeekField(props: FieldProps) {
   );
 }
 
-/** Reads "2027-03-26", "12-25" and ranges of them. Hijri dates stay a text. */
+/** Reads "2027-03-26", "12-25" and ranges of them. Any other stays a text. */
 function readDays(text: string) {
   const [, from = "", until = ""] =
     /^((?:\d{4}-)?\d\d-\d\d)(?:\.\.((?:\d{4}-)?\d\d-\d\d))?$/.exec(text) ?? [];
@@ -95,12 +103,100 @@ function readDays(text: string) {
   return { from: withYear(from), until: withYear(until), repeats: from.length === 5 };
 }
 
+function SystemChoice({ system, onChange }: Pick<FieldProps, "onChange"> & { system: string }) {
+  const systems = {
+    "": t("Gregorian date"),
+    chinese: t("Chinese lunar date"),
+    hijri: t("Hijri date"),
+  };
+  return (
+    <select
+      class="input"
+      aria-label={t("Kind of date")}
+      value={system}
+      onChange={({ currentTarget: { value } }) => onChange(value && `${value} 01-01`)}
+    >
+      <Options of={systems} />
+    </select>
+  );
+}
+
+/** Of each calendar, the middle of the first month of a year without a leap month. */
+const FIRST_MONTHS: Record<LunarSystem, [string, number]> = {
+  chinese: ["chinese", Date.UTC(2026, 2, 3)],
+  hijri: ["islamic-umalqura", Date.UTC(2026, 5, 30)],
+};
+const LUNAR_MONTH_MS = 29.53 * DAY_MS;
+
+const numbered = (count: number, nameOf: (index: number) => string) =>
+  Object.fromEntries(Array.from({ length: count }, (_, index) => [index + 1, nameOf(index)]));
+
+function LunarField(props: FieldProps & { days: LunarDays }) {
+  const { days } = props;
+  const [calendar, start] = FIRST_MONTHS[days.system];
+  const parts = [
+    [
+      t("Month"),
+      numbered(12, (at) => formatTime(start + at * LUNAR_MONTH_MS, { calendar, month: "long" })),
+    ],
+    [t("Day"), numbered(30, (at) => `${at + 1}`)],
+  ] as const;
+  // A single day stays one, or the range would wrap around nearly the whole year.
+  const change = (end: "first" | "last", day: LunarDay) => {
+    const last = `${days.first}` === `${days.last}` ? day : days.last;
+    props.onChange(writeLunar({ ...days, last, [end]: day }));
+  };
+  const selects = (end: "first" | "last", label: string) =>
+    parts.map(([part, options], index) => (
+      <select
+        key={part}
+        class="input"
+        name={`${props.path.join(".")}:${end}.${index}`}
+        aria-label={`${label}: ${part}`}
+        value={days[end][index]}
+        onChange={({ currentTarget }) =>
+          change(end, days[end].with(index, +currentTarget.value) as LunarDay)
+        }
+      >
+        <Options of={options} />
+      </select>
+    ));
+  const hint = days.system === "chinese" ? t("Day 30 is the last day of any month.") : undefined;
+  return (
+    <Group {...props} hint={hint} isWhole>
+      <div class="row wrap days">
+        {selects("first", t("First day"))}–{selects("last", t("Last day"))}
+        <SystemChoice {...props} system={days.system} />
+      </div>
+    </Group>
+  );
+}
+
+export function AddChineseHolidays({ value, onChange }: FieldProps) {
+  const entries = asList(value);
+  const missing = chineseHolidays(new Date().getFullYear())
+    .filter(([, days]) => entries.every((entry) => asValues(entry).days !== days))
+    .map(([name, days]) => ({ name: t(name), days }));
+  if (missing.length === 0)
+    return (
+      <p class="small muted">
+        {t("Add the further days off and the working weekends once the government announces them.")}
+      </p>
+    );
+  return (
+    <Button kind="link add" icon="plus" onClick={() => onChange([...entries, ...missing])}>
+      {t("Add China's public holidays")}
+    </Button>
+  );
+}
+
 export function DaysField(props: FieldProps) {
-  const [isText, setText] = useState(false);
   // The text cannot hold a last day without a first, or the year of a day that repeats.
   const [typed, setTyped] = useState<{ text: string; days: ReturnType<typeof readDays> }>();
   const days = typed && typed.text === props.value ? typed.days : readDays(asText(props.value));
-  if (!days || isText) return <StringField {...props} />;
+  const lunar = readLunar(asText(props.value));
+  if (lunar) return <LunarField {...props} days={lunar} />;
+  if (!days) return <StringField {...props} />;
   const mayRepeat = specOf(props).control === "days";
   const change = (part: Partial<typeof days>) => {
     const { from, until, repeats } = { ...days, ...part };
@@ -121,7 +217,7 @@ export function DaysField(props: FieldProps) {
   );
   return (
     <Group {...props} isWhole>
-      <div class="row wrap">
+      <div class="row wrap days">
         {date("from", t("First day"))}–{date("until", t("Last day"))}
         {mayRepeat && (
           <>
@@ -133,9 +229,7 @@ export function DaysField(props: FieldProps) {
               />
               {t("Every year")}
             </label>
-            <Button kind="link" onClick={() => setText(true)}>
-              {t("Hijri date")}
-            </Button>
+            {props.names.includes("except") && <SystemChoice {...props} system="" />}
           </>
         )}
       </div>

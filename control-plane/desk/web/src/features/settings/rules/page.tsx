@@ -3,6 +3,7 @@ import { Badge, Button, Callout, type Columns, Status } from "ui";
 import { useParam } from "ui/router";
 import { useQuery } from "../../../platform/api";
 import { moment } from "../../../platform/format";
+import { displayName } from "../../../platform/names";
 import { Collection, editHref, type Row, type Starter } from "../collection";
 import { FlowDiagram } from "../diagram/flow";
 import { isRule, useFlows, useStarters } from "../documents";
@@ -44,12 +45,15 @@ function useRuleStarters(): Starter[] | undefined {
   );
 }
 
+/** As desk runs them: by name, and then by id. */
+const orderOf = ({ name }: Row) => `${displayName("flow", name)}\0${name}`;
+
 export function Rules() {
   const { query, rowsOf } = useFlows();
   const rulesOf: typeof rowsOf = (data) =>
     rowsOf(data)
       .filter(isRule)
-      .sort((left, right) => (left.name < right.name ? -1 : 1));
+      .sort((left, right) => (orderOf(left) < orderOf(right) ? -1 : 1));
   const failures = useQuery("GET /v1/rule-failures", {}).data?.items ?? [];
   const known = useValues(query.data ? rulesOf(query.data).map(({ text }) => text) : []);
   const summary = useRuleSummary();
@@ -80,7 +84,7 @@ export function Rules() {
       {failures.map(({ id, count, at, error }) => (
         <Callout key={id} tone="danger">
           <a class="medium" href={location.pathname + editHref("flow", id)}>
-            {id}
+            {displayName("flow", id)}
           </a>{" "}
           {t("Failures: {0}. The last was at {1}: {2}", count, moment(at), error)}
         </Callout>
@@ -92,6 +96,7 @@ export function Rules() {
     <Collection
       {...{ query, columns, notice }}
       rowsOf={rulesOf}
+      isOrdered
       title={t("Rules")}
       kinds={["flow"]}
       icon="bolt"

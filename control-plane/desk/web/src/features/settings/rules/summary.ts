@@ -1,6 +1,8 @@
 // A rule in words, for the list.
+
 import { useUserNames } from "../../../platform/api";
 import { span } from "../../../platform/format";
+import { displayName } from "../../../platform/names";
 import { useActionsSummary } from "../../../records/conversations/actions";
 import { namesById, useLabels } from "../../../records/conversations/labels";
 import { inOneLanguage } from "../diagram/flow";
@@ -26,6 +28,7 @@ export function useRuleSummary() {
   const filterText = (key: string, value: Json) => {
     if (typeof value === "boolean") return value ? t("Yes") : t("No");
     if (key === "agent") return nameOf(asText(value));
+    if (key === "queue" || key === "channel") return displayName(key, asText(value));
     if (key !== "label") return choiceName(["filter", key], value);
     return asText(value)
       .split(",")

@@ -1,7 +1,9 @@
 // What uses a calendar, and applying one to the queues that have none.
+
 import { Button, Callout, Card, dialog } from "ui";
 import { can } from "../../../platform/api";
 import { Check, FormDialog, type Values } from "../../../platform/form";
+import { displayName, queueName } from "../../../platform/names";
 import { editHref } from "../collection";
 import { backendOf } from "../editor/backends";
 import { convert, refreshLists } from "../editor/draft";
@@ -37,7 +39,7 @@ export function ApplyDialog({ calendar, queues }: { calendar: string; queues: st
   };
   return (
     <FormDialog
-      title={t("Apply {0} to queues", calendar)}
+      title={t("Apply {0} to queues", displayName("calendar", calendar))}
       submit={t("Apply")}
       onSubmit={(values) => apply(values).finally(refreshLists)}
     >
@@ -48,7 +50,7 @@ export function ApplyDialog({ calendar, queues }: { calendar: string; queues: st
       </p>
       <div class="stack tight">
         {queues.map((name) => (
-          <Check key={name} label={name} name={name} checked />
+          <Check key={name} label={queueName(name)} name={name} checked />
         ))}
       </div>
     </FormDialog>
@@ -58,8 +60,8 @@ export function ApplyDialog({ calendar, queues }: { calendar: string; queues: st
 function User({ id }: { id: string }) {
   const [kind = "", name = ""] = id.split("/");
   const [title, text, href] = {
-    queue: [t("Queue"), name, `/settings/queues${editHref(kind, name)}`],
-    menu: [t("Phone menu"), name, `/menus${editHref(kind, name)}`],
+    queue: [t("Queue"), queueName(name), `/settings/queues${editHref(kind, name)}`],
+    menu: [t("Phone menu"), displayName(kind, name), `/menus${editHref(kind, name)}`],
   }[kind] ?? [t("Settings"), t("Case types"), "/settings/cases"];
   return (
     <li class="row">

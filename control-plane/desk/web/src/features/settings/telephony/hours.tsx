@@ -1,64 +1,19 @@
-// Opening hours and holidays, with a preview of the coming days.
-import { useEffect, useState } from "preact/hooks";
-import { Badge, Button, Callout, Card, dialog, Status } from "ui";
+// Opening hours and holidays.
+
+import { Button, Callout, dialog, Status } from "ui";
 import { ONCE } from "ui/query";
-import { can, type Reply, refreshOperations, request, useQuery } from "../../../platform/api";
+import { can, refreshOperations, useQuery } from "../../../platform/api";
 import { type Values as Entered, Field, FormDialog } from "../../../platform/form";
-import { DAY_MS, formatTime, timeZone } from "../../../platform/format";
+import { DAY_MS, timeZone } from "../../../platform/format";
+import { displayName, displayNames, queueName } from "../../../platform/names";
 import { Collection } from "../collection";
 import { backendOf } from "../editor/backends";
-import { convert, type Draft, textOf } from "../editor/draft";
+import { convert } from "../editor/draft";
 import { asList, asText } from "../form/shape";
 import { t } from "../language";
 import { ApplyDialog, UsedBy, useQueues, useQueuesWithoutHours } from "./calendar-use";
 import { type TelephonyObject, useTelephonyList } from "./list";
-
-const PREVIEW_DELAY_MS = 300;
-
-const stateOf = (isOpen: boolean) =>
-  isOpen
-    ? ({ tone: "ok", word: t("Open now") } as const)
-    : ({ tone: "idle", word: t("Closed now") } as const);
-
-function Preview({ draft }: { draft: Draft }) {
-  const [shown, setShown] = useState<
-    (Reply<"POST /v1/calendar-previews"> & { zone: string }) | null
-  >();
-  useEffect(() => {
-    let isCurrent = true;
-    const preview = async () => {
-      const { text, values } = await convert(await textOf(draft));
-      return {
-        ...(await request("POST /v1/calendar-previews", {}, { text })),
-        zone: asText(values.time_zone) || "UTC",
-      };
-    };
-    const show = (found?: typeof shown) => isCurrent && setShown(found);
-    const timer = setTimeout(() => preview().then(show, () => show(null)), PREVIEW_DELAY_MS);
-    return () => {
-      isCurrent = false;
-      clearTimeout(timer);
-    };
-  }, [draft]);
-  const day = (time: number) =>
-    formatTime(time, { weekday: "short", day: "numeric", month: "short", timeZone: shown?.zone });
-  const clock = (time: number) => formatTime(time, { timeStyle: "short", timeZone: shown?.zone });
-  return (
-    <Card title={t("Coming days")} tools={shown && <Badge {...stateOf(shown.is_open)} />}>
-      {shown === null && (
-        <p class="padded muted">{t("The preview appears when the hours are complete.")}</p>
-      )}
-      <ul class="results">
-        {shown?.periods.map(({ from, until }) => (
-          <li key={from} class="row">
-            <span class="grow">{day(from)}</span>
-            <time>{`${clock(from)} – ${day(until - 1) === day(from) ? "" : `${day(until)}, `}${clock(until)}`}</time>
-          </li>
-        ))}
-      </ul>
-    </Card>
-  );
-}
+import { Preview, stateOf } from "./preview";
 
 function Now({ text }: { text: string }) {
   const preview = useQuery("POST /v1/calendar-previews", {}, ONCE, { text }).data;
@@ -83,7 +38,7 @@ function ClosingDialog({ name, text, values, version, used_by }: TelephonyObject
   };
   return (
     <FormDialog
-      title={t("Close {0} now", name)}
+      title={t("Close {0} now", displayName("calendar", name))}
       submit={t("Close now")}
       isDangerous
       onSubmit={close}
@@ -95,7 +50,7 @@ function ClosingDialog({ name, text, values, version, used_by }: TelephonyObject
         <Callout tone="warn">
           {t(
             "These queues do not use these hours, and stay open as usual: {0}",
-            staying.join(", "),
+            staying.map(queueName).join(", "),
           )}
         </Callout>
       )}
@@ -133,7 +88,7 @@ export function HoursPage() {
         [t("Weekly hours")]: ({ values }) => asText(values.hours) || t("Always open"),
         [t("Time zone")]: ({ values }) => asText(values.time_zone),
         [t("Used by")]: ({ used_by }) =>
-          used_by?.map((id) => id.split("/")[1]).join(", ") || (
+          used_by?.map((key) => displayNames.value[key] ?? key.split("/")[1]).join(", ") || (
             <Status tone="warn" word={t("Not used")} />
           ),
         ...list.setColumn,

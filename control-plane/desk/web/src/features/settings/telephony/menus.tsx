@@ -2,6 +2,7 @@
 import { Button } from "ui";
 import { useAction } from "ui/query";
 import { languageName } from "../../../platform/format";
+import { language } from "../../../platform/language";
 import { Failure } from "../../../platform/page";
 import { callDraftMenu } from "../../../records/tickets/test-link";
 import { Collection, type Starter } from "../collection";
@@ -12,7 +13,7 @@ import { useSite } from "../form/sources";
 import { t } from "../language";
 import { useTelephonyList } from "./list";
 import { AssignButton, useNumbers } from "./numbers";
-import { starterMenu } from "./starters";
+import { starterLanguages, starterMenu } from "./starters";
 
 function TestCallButton({ draft }: { draft: Draft }) {
   const action = useAction(() => {});
@@ -30,20 +31,21 @@ export function MenusPage() {
   const list = useTelephonyList();
   const numbers = useNumbers().data?.items;
   const site = useSite();
+  const languages = starterLanguages(language);
   const starters: Starter[] = [
     {
       id: "one",
       kind: "menu",
       name: "",
       title: t("New menu in one language"),
-      initial: starterMenu(["en"], site),
+      initial: starterMenu([languages[0]], site),
     },
     {
       id: "two",
       kind: "menu",
       name: "",
       title: t("New menu in two languages"),
-      initial: starterMenu(["en", "es"], site),
+      initial: starterMenu(languages, site),
     },
   ];
   const numbersOf = (name: string) =>

@@ -1,9 +1,11 @@
 // The tenant's phone numbers and the free ones, and the menus that they lead to.
+
 import { Button, Card, type Columns, dialog, Empty, Table } from "ui";
 import { ONCE } from "ui/query";
 import { navigate } from "ui/router";
 import { type Reply, refreshOperations, request, useQuery } from "../../../platform/api";
 import { Choice, FormDialog, type Values } from "../../../platform/form";
+import { displayName } from "../../../platform/names";
 import { Loaded } from "../../../platform/page";
 import { editHref } from "../collection";
 import { convert } from "../editor/draft";
@@ -36,7 +38,7 @@ function AssignDialog(props: { number?: string; menu?: string | null }) {
   const all = useNumbers().data?.items ?? [];
   const numbers = all.map(({ number, menu }) => [
     number,
-    menu ? t("{0}, now leads to {1}", number, menu) : number,
+    menu ? t("{0}, now leads to {1}", number, displayName("menu", menu)) : number,
   ]);
   const number = props.number ?? all.find(({ menu }) => !menu)?.number ?? "";
   const save = ({ text }: Values) => assign(text("number"), text("menu"));
@@ -64,7 +66,8 @@ export function Numbers() {
   const columns: Columns<PhoneNumber> = {
     [t("Number")]: ({ number }) => <bdi class="medium num">{number}</bdi>,
     [t("Status")]: ({ is_free }) => (is_free ? t("Free to take") : t("Yours")),
-    [t("Phone menu")]: ({ menu }) => menu && <a href={`/menus${editHref("menu", menu)}`}>{menu}</a>,
+    [t("Phone menu")]: ({ menu }) =>
+      menu && <a href={`/menus${editHref("menu", menu)}`}>{displayName("menu", menu)}</a>,
     [`#${t("Action")}`]: (row) => (
       <span class="row end">
         {!row.is_free && (

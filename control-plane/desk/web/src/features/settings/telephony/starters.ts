@@ -79,12 +79,20 @@ function translateQueue(queue: string, tag: string) {
 /** Returns a queue's name that the prompts of two languages both have, so one lacks its translation. */
 export function findUntranslated(prompts: [string, string], queues: string[]) {
   const names = queues.map(spoken);
-  return names.find((name) => name.length > 2 && prompts.every((text) => text.includes(name)));
+  return names.find(
+    (name) => !/^\w{0,2}$/.test(name) && prompts.every((text) => text.includes(name)),
+  );
 }
+
+/** Returns the languages of a new menu for two, of which the first is the user's if it has prompts. */
+export const starterLanguages = (own: string): [string, string] =>
+  own !== "en" && WORDS[own] ? [own, "en"] : ["en", "es"];
 
 export interface Site {
   /** The first takes callers who press no key. */
   queues: string[];
+  /** By id. */
+  names?: Record<string, string>;
   calendar?: string;
   voicemail: string;
   /** Where the menu asks for a caller's priority, language and contact. */
@@ -97,7 +105,7 @@ const keysTo = (steps: string[]) =>
 /** It asks for the language, checks the hours and asks for the queue, wherever there is a choice. */
 export function starterMenu(
   languages: string[],
-  { queues: all, calendar, voicemail, lookup }: Site,
+  { queues: all, names = {}, calendar, voicemail, lookup }: Site,
 ): Values {
   const queues = all.slice(0, KEYS_MAX);
   const say = (textOf: (words: (typeof WORDS)[string], index: number, tag: string) => string) =>
@@ -107,14 +115,21 @@ export function starterMenu(
         return words ? [[tag, textOf(words, index, tag)]] : [];
       }),
     );
-  const toQueue = queues.map((queue) => `to-${queue.toLowerCase().replace(/[^a-z\d]+/g, "-")}`);
+  // An id that ends with a hash says less than the queue's key.
+  const toQueue = queues.map((queue, at) =>
+    /-[\da-f]{8}\b/.test(queue)
+      ? `to-${at + 1}`
+      : `to-${queue.toLowerCase().replace(/[^a-z\d]+/g, "-")}`,
+  );
   const choice = queues.length > 1 ? "choice" : (toQueue[0] ?? "");
   const next = calendar ? "hours" : choice;
   const [, ...others] = languages;
   const offer = (words: string, tag: string) =>
     queues
       .map((queue, at) =>
-        words.replace("{0}", `${at + 1}`).replace("{1}", translateQueue(queue, tag)),
+        words
+          .replace("{0}", `${at + 1}`)
+          .replace("{1}", () => translateQueue(names[queue] ?? queue, tag)),
       )
       .join(" ");
   const steps: Values = {

@@ -407,6 +407,7 @@ export const catalogue: Catalogue = {
   Hold: "تعليق المكالمة",
   "How customers ask for it, one on each line. Twenty make the bot reliable.":
     "صيغ سؤال العملاء عنها، صيغة في كل سطر. عشرون صيغة تجعل البوت موثوقًا.",
+  ID: "المعرّف",
   "IP address": "عنوان IP",
   Import: "استيراد",
   "Import articles": "استيراد المقالات",
@@ -475,8 +476,8 @@ export const catalogue: Catalogue = {
   Labels: "التصنيفات",
   Language: "اللغة",
   Languages: "اللغات",
-  "Languages are skills such as lang.de. A change reaches an agent who is logged in within five minutes.":
-    "اللغات مهارات مثل lang.de. يسري التغيير على الوكيل المسجَّل دخوله خلال خمس دقائق.",
+  "Languages are skills too. A change reaches an agent who is logged in within five minutes.":
+    "اللغات مهارات أيضًا. يسري التغيير على الوكيل المسجَّل دخوله خلال خمس دقائق.",
   "Last active": "آخر نشاط",
   "Last agent": "آخر وكيل",
   "Last day": "آخر يوم",
@@ -499,7 +500,6 @@ export const catalogue: Catalogue = {
   "Left the queue": "غادر قائمة الانتظار",
   "Legal hold": "حجز قانوني",
   "Let through": "سُمح بمرورها",
-  "Letters from A to Z, digits and hyphens, such as {0}": "أحرف من A إلى Z وأرقام وشرطات، مثل {0}",
   Level: "المستوى",
   "Lifetime in days": "مدة الصلاحية بالأيام",
   "Lift the legal hold": "رفع الحجز القانوني",
@@ -552,6 +552,7 @@ export const catalogue: Catalogue = {
   "May see the data of minors": "يمكنه رؤية بيانات القاصرين",
   "May send a first SMS to other numbers too": "يمكنه إرسال رسالة SMS أولى إلى أرقام أخرى أيضًا",
   "Mean compliance score": "متوسط درجة الامتثال",
+  "Member of {0}": "عضو في {0}",
   "Mentioned you in a story": "أشار إليك في قصة",
   Mentions: "الإشارات",
   "Mentions, assignments and missed deadlines appear here.":
@@ -1094,6 +1095,8 @@ export const catalogue: Catalogue = {
   "There are no tokens": "لا توجد رموز مميزة",
   "There are only {0} days of history.": "عدد أيام السجل {0} فقط.",
   "There is no number to call back.": "لا يوجد رقم لمعاودة الاتصال.",
+  "There is no skill {0}. Add it under Settings, Skills.":
+    "لا توجد مهارة {0}. أضفها في الإعدادات، المهارات.",
   "There were too many attempts. Try again later.": "جرت محاولات كثيرة جدًا. يرجى المحاولة لاحقًا.",
   "These contacts have the same e-mail address. Decide on each.":
     "لجهات الاتصال هذه عنوان البريد نفسه. يرجى البت في كل منها.",

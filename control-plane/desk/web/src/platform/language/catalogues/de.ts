@@ -415,6 +415,7 @@ export const catalogue: Catalogue = {
   Hold: "Halten",
   "How customers ask for it, one on each line. Twenty make the bot reliable.":
     "Wie Kunden danach fragen, eine Frage pro Zeile. Mit zwanzig wird der Bot zuverlässig.",
+  ID: "ID",
   "IP address": "IP-Adresse",
   Import: "Importieren",
   "Import articles": "Artikel importieren",
@@ -490,8 +491,8 @@ export const catalogue: Catalogue = {
   Labels: "Labels",
   Language: "Sprache",
   Languages: "Sprachen",
-  "Languages are skills such as lang.de. A change reaches an agent who is logged in within five minutes.":
-    "Sprachen sind Skills wie lang.de. Eine Änderung erreicht angemeldete Agenten innerhalb von fünf Minuten.",
+  "Languages are skills too. A change reaches an agent who is logged in within five minutes.":
+    "Auch Sprachen sind Skills. Eine Änderung erreicht angemeldete Agenten innerhalb von fünf Minuten.",
   "Last active": "Zuletzt aktiv",
   "Last agent": "Letzter Agent",
   "Last day": "Letzter Tag",
@@ -515,8 +516,6 @@ export const catalogue: Catalogue = {
   "Left the queue": "Warteschlange verlassen",
   "Legal hold": "Löschsperre",
   "Let through": "Durchgelassen",
-  "Letters from A to Z, digits and hyphens, such as {0}":
-    "Buchstaben von A bis Z, Ziffern und Bindestriche, etwa {0}",
   Level: "Stufe",
   "Lifetime in days": "Gültigkeit in Tagen",
   "Lift the legal hold": "Löschsperre aufheben",
@@ -569,6 +568,7 @@ export const catalogue: Catalogue = {
   "May see the data of minors": "Darf Daten von Minderjährigen sehen",
   "May send a first SMS to other numbers too": "Darf auch an andere Nummern eine erste SMS senden",
   "Mean compliance score": "Mittlere Compliance-Punktzahl",
+  "Member of {0}": "Mitglied von {0}",
   "Mentioned you in a story": "Hat Sie in einer Story erwähnt",
   Mentions: "Erwähnungen",
   "Mentions, assignments and missed deadlines appear here.":
@@ -1123,6 +1123,8 @@ export const catalogue: Catalogue = {
   "There are only {0} days of history.":
     "Der Verlauf umfasst nur {0} {0, plural, one {Tag} other {Tage}}.",
   "There is no number to call back.": "Es gibt keine Nummer für einen Rückruf.",
+  "There is no skill {0}. Add it under Settings, Skills.":
+    "Den Skill {0} gibt es nicht. Legen Sie ihn unter Einstellungen, Skills an.",
   "There were too many attempts. Try again later.":
     "Zu viele Versuche. Versuchen Sie es später erneut.",
   "These contacts have the same e-mail address. Decide on each.":

@@ -411,6 +411,7 @@ export const catalogue: Catalogue = {
   Hold: "Retener",
   "How customers ask for it, one on each line. Twenty make the bot reliable.":
     "Cómo lo preguntan los clientes, una por línea. Con veinte, el bot es fiable.",
+  ID: "ID",
   "IP address": "Dirección IP",
   Import: "Importar",
   "Import articles": "Importar artículos",
@@ -483,8 +484,8 @@ export const catalogue: Catalogue = {
   Labels: "Etiquetas",
   Language: "Idioma",
   Languages: "Idiomas",
-  "Languages are skills such as lang.de. A change reaches an agent who is logged in within five minutes.":
-    "Los idiomas son habilidades como lang.de. Un cambio llega en cinco minutos a un agente conectado.",
+  "Languages are skills too. A change reaches an agent who is logged in within five minutes.":
+    "Los idiomas también son habilidades. Un cambio llega en cinco minutos a un agente conectado.",
   "Last active": "Última actividad",
   "Last agent": "Último agente",
   "Last day": "Último día",
@@ -507,8 +508,6 @@ export const catalogue: Catalogue = {
   "Left the queue": "Salió de la cola",
   "Legal hold": "Retención legal",
   "Let through": "Admitida",
-  "Letters from A to Z, digits and hyphens, such as {0}":
-    "Letras de la A a la Z, dígitos y guiones, como {0}",
   Level: "Nivel",
   "Lifetime in days": "Vigencia en días",
   "Lift the legal hold": "Levantar la retención legal",
@@ -561,6 +560,7 @@ export const catalogue: Catalogue = {
   "May see the data of minors": "Puede ver los datos de menores",
   "May send a first SMS to other numbers too": "Puede enviar un primer SMS también a otros números",
   "Mean compliance score": "Puntuación media de cumplimiento",
+  "Member of {0}": "Miembro de {0}",
   "Mentioned you in a story": "Le mencionó en una historia",
   Mentions: "Menciones",
   "Mentions, assignments and missed deadlines appear here.":
@@ -1113,6 +1113,8 @@ export const catalogue: Catalogue = {
   "There are only {0} days of history.":
     "Solo hay {0} {0, plural, one {día} many {días} other {días}} de historial.",
   "There is no number to call back.": "No hay ningún número al que devolver la llamada.",
+  "There is no skill {0}. Add it under Settings, Skills.":
+    "No existe la habilidad {0}. Añádala en Ajustes, Habilidades.",
   "There were too many attempts. Try again later.":
     "Hubo demasiados intentos. Inténtelo más tarde.",
   "These contacts have the same e-mail address. Decide on each.":

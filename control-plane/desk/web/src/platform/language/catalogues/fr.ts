@@ -413,6 +413,7 @@ export const catalogue: Catalogue = {
   Hold: "Mettre en attente",
   "How customers ask for it, one on each line. Twenty make the bot reliable.":
     "Les formulations des clients, une par ligne. Avec vingt, le bot est fiable.",
+  ID: "Identifiant",
   "IP address": "Adresse IP",
   Import: "Importer",
   "Import articles": "Importer des articles",
@@ -486,8 +487,8 @@ export const catalogue: Catalogue = {
   Labels: "Étiquettes",
   Language: "Langue",
   Languages: "Langues",
-  "Languages are skills such as lang.de. A change reaches an agent who is logged in within five minutes.":
-    "Les langues sont des compétences, comme lang.de. Une modification s’applique à un agent connecté sous cinq minutes.",
+  "Languages are skills too. A change reaches an agent who is logged in within five minutes.":
+    "Les langues sont aussi des compétences. Une modification s’applique à un agent connecté sous cinq minutes.",
   "Last active": "Dernière activité",
   "Last agent": "Dernier agent",
   "Last day": "Dernier jour",
@@ -511,8 +512,6 @@ export const catalogue: Catalogue = {
   "Left the queue": "A quitté la file",
   "Legal hold": "Gel juridique",
   "Let through": "Admis",
-  "Letters from A to Z, digits and hyphens, such as {0}":
-    "Lettres de A à Z, chiffres et tirets, par exemple {0}",
   Level: "Niveau",
   "Lifetime in days": "Validité en jours",
   "Lift the legal hold": "Lever le gel juridique",
@@ -566,6 +565,7 @@ export const catalogue: Catalogue = {
   "May send a first SMS to other numbers too":
     "Peut aussi envoyer un premier SMS à d’autres numéros",
   "Mean compliance score": "Score de conformité moyen",
+  "Member of {0}": "Membre de {0}",
   "Mentioned you in a story": "Vous a mentionné dans une story",
   Mentions: "Mentions",
   "Mentions, assignments and missed deadlines appear here.":
@@ -1119,6 +1119,8 @@ export const catalogue: Catalogue = {
   "There are only {0} days of history.":
     "Il n’y a que {0} {0, plural, one {jour} many {jours} other {jours}} d’historique.",
   "There is no number to call back.": "Il n’y a pas de numéro à rappeler.",
+  "There is no skill {0}. Add it under Settings, Skills.":
+    "La compétence {0} n’existe pas. Ajoutez-la dans Paramètres, Compétences.",
   "There were too many attempts. Try again later.": "Trop de tentatives. Réessayez plus tard.",
   "These contacts have the same e-mail address. Decide on each.":
     "Ces contacts ont la même adresse e-mail. Décidez pour chacun.",

@@ -410,6 +410,7 @@ export const catalogue: Catalogue = {
   Hold: "Tahan",
   "How customers ask for it, one on each line. Twenty make the bot reliable.":
     "Cara pelanggan menanyakannya, satu per baris. Dua puluh contoh membuat bot andal.",
+  ID: "ID",
   "IP address": "Alamat IP",
   Import: "Impor",
   "Import articles": "Impor artikel",
@@ -481,8 +482,8 @@ export const catalogue: Catalogue = {
   Labels: "Label",
   Language: "Bahasa",
   Languages: "Bahasa",
-  "Languages are skills such as lang.de. A change reaches an agent who is logged in within five minutes.":
-    "Bahasa adalah keahlian, misalnya lang.de. Perubahan berlaku dalam lima menit bagi agen yang sedang masuk.",
+  "Languages are skills too. A change reaches an agent who is logged in within five minutes.":
+    "Bahasa juga merupakan keahlian. Perubahan berlaku dalam lima menit bagi agen yang sedang masuk.",
   "Last active": "Terakhir aktif",
   "Last agent": "Agen terakhir",
   "Last day": "Hari terakhir",
@@ -505,8 +506,6 @@ export const catalogue: Catalogue = {
   "Left the queue": "Keluar dari antrean",
   "Legal hold": "Retensi hukum",
   "Let through": "Diloloskan",
-  "Letters from A to Z, digits and hyphens, such as {0}":
-    "Huruf A sampai Z, angka, dan tanda hubung, misalnya {0}",
   Level: "Tingkat",
   "Lifetime in days": "Masa berlaku (hari)",
   "Lift the legal hold": "Cabut retensi hukum",
@@ -559,6 +558,7 @@ export const catalogue: Catalogue = {
   "May see the data of minors": "Boleh melihat data anak di bawah umur",
   "May send a first SMS to other numbers too": "Boleh mengirim SMS pertama ke nomor lain juga",
   "Mean compliance score": "Rata-rata skor kepatuhan",
+  "Member of {0}": "Anggota {0}",
   "Mentioned you in a story": "Menyebut Anda dalam cerita",
   Mentions: "Sebutan",
   "Mentions, assignments and missed deadlines appear here.":
@@ -1106,6 +1106,8 @@ export const catalogue: Catalogue = {
   "There are no tokens": "Tidak ada token",
   "There are only {0} days of history.": "Hanya ada riwayat {0} hari.",
   "There is no number to call back.": "Tidak ada nomor untuk dipanggil balik.",
+  "There is no skill {0}. Add it under Settings, Skills.":
+    "Keahlian {0} tidak ada. Tambahkan di Pengaturan, Keahlian.",
   "There were too many attempts. Try again later.": "Terlalu banyak percobaan. Coba lagi nanti.",
   "These contacts have the same e-mail address. Decide on each.":
     "Kontak-kontak ini memiliki alamat email yang sama. Putuskan satu per satu.",

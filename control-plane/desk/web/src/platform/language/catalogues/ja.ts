@@ -409,6 +409,7 @@ export const catalogue: Catalogue = {
   Hold: "保留",
   "How customers ask for it, one on each line. Twenty make the bot reliable.":
     "顧客の尋ね方を1行に1つ入力します。20件あればボットの精度が安定します。",
+  ID: "ID",
   "IP address": "IPアドレス",
   Import: "インポート",
   "Import articles": "記事をインポート",
@@ -479,8 +480,8 @@ export const catalogue: Catalogue = {
   Labels: "ラベル",
   Language: "言語",
   Languages: "言語",
-  "Languages are skills such as lang.de. A change reaches an agent who is logged in within five minutes.":
-    "言語は lang.de のようなスキルとして扱います。変更はログイン中のエージェントに5分以内に反映されます。",
+  "Languages are skills too. A change reaches an agent who is logged in within five minutes.":
+    "言語もスキルとして扱います。変更はログイン中のエージェントに5分以内に反映されます。",
   "Last active": "最終アクティビティ",
   "Last agent": "前回のエージェント",
   "Last day": "末日",
@@ -503,8 +504,6 @@ export const catalogue: Catalogue = {
   "Left the queue": "キューから離脱",
   "Legal hold": "リーガルホールド",
   "Let through": "通過",
-  "Letters from A to Z, digits and hyphens, such as {0}":
-    "半角英字（A～Z）、数字、ハイフン（例：{0}）",
   Level: "レベル",
   "Lifetime in days": "有効日数",
   "Lift the legal hold": "リーガルホールドを解除",
@@ -557,6 +556,7 @@ export const catalogue: Catalogue = {
   "May see the data of minors": "未成年者のデータを閲覧可能",
   "May send a first SMS to other numbers too": "他の番号にも新規SMSを送信可能",
   "Mean compliance score": "平均コンプライアンススコア",
+  "Member of {0}": "{0}のメンバー",
   "Mentioned you in a story": "ストーリーズでメンションされました",
   Mentions: "メンション",
   "Mentions, assignments and missed deadlines appear here.":
@@ -1104,6 +1104,8 @@ export const catalogue: Catalogue = {
   "There are no tokens": "トークンはありません",
   "There are only {0} days of history.": "履歴は{0}日分しかありません。",
   "There is no number to call back.": "折り返し先の番号がありません。",
+  "There is no skill {0}. Add it under Settings, Skills.":
+    "スキル「{0}」はありません。「設定」の「スキル」で追加してください。",
   "There were too many attempts. Try again later.":
     "試行回数が多すぎます。しばらくしてからお試しください。",
   "These contacts have the same e-mail address. Decide on each.":

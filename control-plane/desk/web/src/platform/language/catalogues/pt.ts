@@ -411,6 +411,7 @@ export const catalogue: Catalogue = {
   Hold: "Pôr em espera",
   "How customers ask for it, one on each line. Twenty make the bot reliable.":
     "Como os clientes perguntam isso, uma forma por linha. Com vinte, o bot fica confiável.",
+  ID: "ID",
   "IP address": "Endereço IP",
   Import: "Importar",
   "Import articles": "Importar artigos",
@@ -484,8 +485,8 @@ export const catalogue: Catalogue = {
   Labels: "Etiquetas",
   Language: "Idioma",
   Languages: "Idiomas",
-  "Languages are skills such as lang.de. A change reaches an agent who is logged in within five minutes.":
-    "Idiomas são habilidades, como lang.de. Uma alteração chega a um agente conectado em até cinco minutos.",
+  "Languages are skills too. A change reaches an agent who is logged in within five minutes.":
+    "Idiomas também são habilidades. Uma alteração chega a um agente conectado em até cinco minutos.",
   "Last active": "Última atividade",
   "Last agent": "Último agente",
   "Last day": "Último dia",
@@ -508,8 +509,6 @@ export const catalogue: Catalogue = {
   "Left the queue": "Saiu da fila",
   "Legal hold": "Retenção legal",
   "Let through": "Liberada",
-  "Letters from A to Z, digits and hyphens, such as {0}":
-    "Letras de A a Z, dígitos e hifens, como {0}",
   Level: "Nível",
   "Lifetime in days": "Validade em dias",
   "Lift the legal hold": "Retirar retenção legal",
@@ -562,6 +561,7 @@ export const catalogue: Catalogue = {
   "May see the data of minors": "Pode ver dados de menores",
   "May send a first SMS to other numbers too": "Pode enviar o primeiro SMS também a outros números",
   "Mean compliance score": "Pontuação média de conformidade",
+  "Member of {0}": "Membro de {0}",
   "Mentioned you in a story": "Mencionou você em um story",
   Mentions: "Menções",
   "Mentions, assignments and missed deadlines appear here.":
@@ -1112,6 +1112,8 @@ export const catalogue: Catalogue = {
   "There are only {0} days of history.":
     "Há apenas {0} {0, plural, one {dia} many {dias} other {dias}} de histórico.",
   "There is no number to call back.": "Não há número para retornar a ligação.",
+  "There is no skill {0}. Add it under Settings, Skills.":
+    "Não existe a habilidade {0}. Adicione-a em Configurações, Habilidades.",
   "There were too many attempts. Try again later.":
     "Houve tentativas demais. Tente novamente mais tarde.",
   "These contacts have the same e-mail address. Decide on each.":

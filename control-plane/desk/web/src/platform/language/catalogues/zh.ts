@@ -398,6 +398,7 @@ export const catalogue: Catalogue = {
   Hold: "保持",
   "How customers ask for it, one on each line. Twenty make the bot reliable.":
     "客户的各种问法，每行一条。有二十条时机器人较为可靠。",
+  ID: "标识",
   "IP address": "IP 地址",
   Import: "导入",
   "Import articles": "导入文章",
@@ -465,8 +466,8 @@ export const catalogue: Catalogue = {
   Labels: "标签",
   Language: "语言",
   Languages: "语言",
-  "Languages are skills such as lang.de. A change reaches an agent who is logged in within five minutes.":
-    "语言也是技能，例如 lang.de。更改会在五分钟内对已登录的坐席生效。",
+  "Languages are skills too. A change reaches an agent who is logged in within five minutes.":
+    "语言也是技能。更改会在五分钟内对已登录的坐席生效。",
   "Last active": "最近活动",
   "Last agent": "上次坐席",
   "Last day": "最后一天",
@@ -489,7 +490,6 @@ export const catalogue: Catalogue = {
   "Left the queue": "已离开队列",
   "Legal hold": "法律保全",
   "Let through": "已放行",
-  "Letters from A to Z, digits and hyphens, such as {0}": "可用字母 A 到 Z、数字和连字符，例如 {0}",
   Level: "等级",
   "Lifetime in days": "有效天数",
   "Lift the legal hold": "解除法律保全",
@@ -542,6 +542,7 @@ export const catalogue: Catalogue = {
   "May see the data of minors": "可查看未成年人的数据",
   "May send a first SMS to other numbers too": "也可以向其他号码主动发送短信",
   "Mean compliance score": "平均合规评分",
+  "Member of {0}": "{0}的成员",
   "Mentioned you in a story": "在快拍中提到了您",
   Mentions: "提及",
   "Mentions, assignments and missed deadlines appear here.": "提及、分配和超时提醒会显示在这里。",
@@ -1073,6 +1074,8 @@ export const catalogue: Catalogue = {
   "There are no tokens": "没有令牌",
   "There are only {0} days of history.": "只有 {0} 天的历史数据。",
   "There is no number to call back.": "没有可回拨的号码。",
+  "There is no skill {0}. Add it under Settings, Skills.":
+    "没有“{0}”这项技能。请在“设置”的“技能”中添加。",
   "There were too many attempts. Try again later.": "尝试次数过多，请稍后再试。",
   "These contacts have the same e-mail address. Decide on each.":
     "以下联系人的邮箱地址相同，请逐一决定。",

@@ -15,7 +15,11 @@ export const CAMPAIGNS: Specs = {
     hint: "In the lead's own time zone.",
   },
   needs_consent: "Call only leads who have consented",
-  lists: { label: "Do-not-call lists", hint: "* stands for all of them." },
+  lists: {
+    label: "Do-not-call lists",
+    source: "do_not_call_list",
+    hint: "* stands for all of them.",
+  },
   attempts: "Attempts for each lead",
   attempts_per_day: "Attempts for each number in a day",
   retry_minutes: { label: "Pause before the next attempt (minutes)", hint: "0 ends the lead." },

@@ -43,7 +43,7 @@ export const SETTINGS: Specs = {
   cases_days: "Cases",
   inactive_contacts_days: "Inactive contacts",
 
-  types: "Case types",
+  types: { label: "Case types", key: "ID", newKey: "type" },
   statuses: { label: "Further statuses", hint: "Besides open, pending and resolved." },
   respond_hours: "Respond within (hours)",
   resolve_hours: "Resolve within (hours)",

@@ -5,7 +5,7 @@ import type { Values } from "../shape";
 export type Source =
   | ("queue" | "calendar" | "menu" | "skill" | "mailbox" | "event" | "caseType" | "user" | "step")
   | ("country" | "language" | "timeZone" | "register" | "medium" | "method")
-  | ("owner" | "channel" | "channelKind");
+  | ("owner" | "channel" | "channelKind" | "flow" | "article" | "do_not_call_list");
 
 export interface Spec {
   label: Message;
@@ -14,7 +14,7 @@ export interface Spec {
   /** "days" may repeat each year, and "dates" may not. */
   control?:
     | ("long" | "code" | "url" | "color" | "week" | "days" | "dates" | "voicemail" | "digits")
-    | ("actions" | "labels" | "yesOrNo");
+    | ("actions" | "labels" | "yesOrNo" | "holidays");
   /** What no value means. */
   empty?: Message;
   /** The placeholder, or the option that applies without a value. */
@@ -29,6 +29,8 @@ export interface Spec {
   key?: Message;
   item?: Message;
   keySource?: Source;
+  /** Of a map whose entries have a title: what the key of a new one begins with. */
+  newKey?: string;
 }
 
 /** By the last names of a field's path. A message stands for its label. */

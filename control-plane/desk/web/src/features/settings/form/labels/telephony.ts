@@ -30,12 +30,19 @@ export const TELEPHONY: Specs = {
   last_agent_s: { label: "Wait for the last agent (seconds)", example: "20" },
   hold_music: { label: "Hold music", control: "url", example: "https://example.com/music.mp3" },
 
+  "except.name": "Name",
   days: { label: "Days", control: "days" },
   hours: { label: "Weekly hours", control: "week", empty: "Always open" },
   except: {
     label: "Holidays and special days",
     hint: "The first entry that matches a day applies.",
     add: "Add a holiday",
+  },
+  "calendar.except": {
+    label: "Holidays and special days",
+    hint: "The first entry that matches a day applies.",
+    add: "Add a holiday",
+    control: "holidays",
   },
   "except.hours": {
     label: "Hours on these days",
@@ -57,7 +64,7 @@ export const TELEPHONY: Specs = {
   "centre.channels": { label: "Work at the same time", key: "During", keySource: "medium" },
   blocks: { label: "No offers of", source: "medium" },
 
-  "number.menu": "Phone menu",
+  "number.menu": { label: "Phone menu", source: "menu" },
   languages: { label: "Languages", source: "language", hint: "A call begins in the first." },
   "menu.lookup": { label: "Look up the caller at", control: "url" },
   steps: "Steps",
