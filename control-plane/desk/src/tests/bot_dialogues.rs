@@ -516,3 +516,28 @@ async fn a_thread_keeps_its_dialogue_after_it_was_resolved() {
     let headers = "Message-ID: <2@example.org>\nReferences: <1@example.org>\nSubject: Re: Card";
     assert!(write(headers, "2\n\nRegards,\nAnna").await.contains("5 days"));
 }
+
+#[tokio::test]
+async fn a_short_question_without_spaces_finds_its_article_by_words() {
+    let site = sqlite().await;
+    site.channel("chat", "", "bot = true").await;
+    for (name, title, text) in [
+        ("returns/zh", "如何退货退款", "签收后七天内可以申请。"),
+        ("invoice/zh", "如何开具发票", "在订单详情页填写抬头。"),
+        ("fee/ja", "送料について", "全国一律500円です。"),
+        ("cancel/th", "การยกเลิกคำสั่งซื้อ", "กดปุ่มยกเลิกก่อนร้านจัดส่ง"),
+    ] {
+        site.article(name, title, text, "public").await;
+    }
+    for (number, line) in (1..).zip([
+        ["我想退款", "如何退货退款"],
+        ["你好请问一下我想要退货应该怎么弄呢", "如何退货退款"],
+        ["能开票吗", "如何开具发票"],
+        ["送料はいくらですか", "送料について"],
+        ["อยากยกเลิกได้ไหมครับ", "การยกเลิกคำสั่งซื้อ"],
+    ]) {
+        Customer::chat(&site, number).talk(&[line]).await;
+    }
+    let reply = Customer::chat(&site, 9).say("我可以在这里吃饭吗").await;
+    assert!(!reply.contains("如何"), "{reply}");
+}

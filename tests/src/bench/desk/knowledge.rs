@@ -1,4 +1,4 @@
-//! The bot on BANKING77 and a real FAQ with the built-in encoder, and the search on XQuAD with a server.
+//! The bot on BANKING77, a real FAQ and shops in three languages with the built-in encoder, and the search on XQuAD with a server.
 
 use std::fmt::Write as _;
 use std::time::Instant;
@@ -22,17 +22,20 @@ type Targets = [Target; 5];
 
 struct KnowledgeBase {
     name: &'static str,
+    /// In `../shared/data`, or for another language than English in `tests/questions`.
     folder: &'static str,
+    language: &'static str,
     /// So many of each article's first questions in the training set. The thresholds were fitted to others.
     examples: usize,
     by_words: Targets,
     by_meaning: Targets,
 }
 
-const KNOWLEDGE_BASES: [KnowledgeBase; 3] = [
+const KNOWLEDGE_BASES: [KnowledgeBase; 6] = [
     KnowledgeBase {
         name: "Titles and bodies",
         folder: "banking77",
+        language: "en",
         examples: 0,
         by_words: [AtLeast(50.0), Informational, Informational, Informational, Informational],
         by_meaning: [AtLeast(78.0), AtLeast(25.0), AtLeast(92.0), AtMost(2.0), AtMost(16.0)],
@@ -40,6 +43,7 @@ const KNOWLEDGE_BASES: [KnowledgeBase; 3] = [
     KnowledgeBase {
         name: "With 40 examples each",
         folder: "banking77",
+        language: "en",
         examples: 40,
         by_words: [Informational; 5],
         by_meaning: [AtLeast(93.0), AtLeast(65.0), AtLeast(95.0), AtMost(2.0), AtMost(16.0)],
@@ -47,11 +51,24 @@ const KNOWLEDGE_BASES: [KnowledgeBase; 3] = [
     KnowledgeBase {
         name: "Health FAQ",
         folder: "health-faq",
+        language: "en",
         examples: 0,
         by_words: [Informational; 5],
         by_meaning: [Informational; 5],
     },
+    KnowledgeBase {
+        by_meaning: [AtLeast(80.0), Informational, AtLeast(92.0), Informational, AtMost(16.0)],
+        ..shop("Chinese shop", "shop-zh", "zh")
+    },
+    shop("Japanese shop", "shop-ja", "ja"),
+    shop("Thai shop", "shop-th", "th"),
 ];
+
+/// Its off-topic questions include those about the shop that no article covers.
+const fn shop(name: &'static str, folder: &'static str, language: &'static str) -> KnowledgeBase {
+    let targets = [AtLeast(70.0), Informational, Informational, Informational, Informational];
+    KnowledgeBase { name, folder, language, examples: 0, by_words: targets, by_meaning: targets }
+}
 
 /// Returns what Python makes of a file in `../shared/data`.
 pub(super) async fn read(file: &str, expression: &str) -> Result<Vec<(String, String)>> {
@@ -81,9 +98,11 @@ fn article_name(category: &str) -> String {
 }
 
 impl KnowledgeBase {
-    /// Stores the articles and writes `questions.csv`. Returns the questions that have an article.
+    /// Stores the articles and writes `questions.csv`. Returns the questions of its own file.
     async fn prepare(&self, desk: &Desk, api: &Api) -> Result<Vec<(String, String)>> {
-        let file = |name| format!("{}/{name}.csv", self.folder);
+        let is_english = self.language == "en";
+        let own = crate::root().join("tests/questions").join(self.folder).display().to_string();
+        let file = |name| format!("{}/{name}.csv", if is_english { self.folder } else { &own });
         let training =
             if self.examples > 0 { read(&file("train"), ROWS).await? } else { Vec::new() };
         let articles: Vec<[String; 3]> =
@@ -94,10 +113,13 @@ impl KnowledgeBase {
             let article = json!({
                 "title": title, "text": text, "questions": examples.join("\n"), "purpose": "public",
             });
-            api.send(&format!("PUT /v1/articles/{}/en", article_name(&category)), &article).await?;
+            let route = format!("PUT /v1/articles/{}/{}", article_name(&category), self.language);
+            api.send(&route, &article).await?;
         }
         let questions = read(&file("test"), ROWS).await?;
-        let off_topic = read("out-of-scope.txt", "[(it, '') for it in open(sys.argv[1])]").await?;
+        let lines = "[(it, '') for it in open(sys.argv[1])]";
+        let off_topic =
+            if is_english { read("out-of-scope.txt", lines).await? } else { Vec::new() };
         let mut rows = String::from("question,article\n");
         for (question, category) in questions.iter().chain(&off_topic) {
             writeln!(

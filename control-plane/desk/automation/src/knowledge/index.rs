@@ -20,6 +20,7 @@ use desk_platform::{Desk, new_id, words};
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
+use super::terms::terms;
 use super::{Article, Purpose};
 
 /// It changes with every article and flow.
@@ -30,8 +31,6 @@ const PASSAGE_BYTES_MAX: usize = 500;
 const CLAUSE_BYTES_MAX: usize = 70;
 const EMBED_BATCH: usize = 32;
 const EMBED_TIMEOUT: Duration = Duration::from_secs(120);
-/// Words that begin alike count as one, which serves as stemming in most languages.
-const STEM_CHARS: usize = 5;
 
 pub enum Topic {
     /// Its languages, the source first.
@@ -105,6 +104,8 @@ pub struct Index {
     pub(super) postings: HashMap<String, Vec<usize>>,
     /// The examples of the packs.
     pub(super) commands: Vec<(Command, Vector)>,
+    /// The vectors are from the built-in encoder.
+    pub(super) has_encoder: bool,
     /// The words of the public articles' titles and questions, by language without its region.
     vocabularies: BTreeMap<String, HashSet<String>>,
 }
@@ -121,15 +122,7 @@ struct Sources {
     /// The topic, the audience and the text of each passage.
     passages: Vec<(usize, Audience, String)>,
     commands: Vec<(Command, String)>,
-}
-
-pub(super) fn terms(text: &str) -> BTreeSet<String> {
-    let stem = |word: String| match word.contains(|c: char| c.is_ascii_digit()) {
-        true => word,
-        // Arabic joins its article to the noun.
-        false => word.strip_prefix("ال").unwrap_or(&word).chars().take(STEM_CHARS).collect(),
-    };
-    words::words(text, false).into_iter().map(stem).collect()
+    has_encoder: bool,
 }
 
 fn split_passages(Article { title, text, questions, .. }: &Article) -> BTreeSet<String> {
@@ -175,9 +168,9 @@ impl Sources {
         all.extend(articles.clone());
         let mut topics = Vec::new();
         let mut passages = Vec::new();
+        let engine = desk.config.engines.embeddings.as_ref();
+        let has_encoder = engine.is_some_and(|engine| engine.path.is_some());
         for versions in all.into_values().filter(|versions| !versions.is_empty()) {
-            let has_encoder =
-                desk.config.engines.embeddings.as_ref().is_some_and(|engine| engine.path.is_some());
             for version in &versions {
                 let joined = join_title(version).filter(|_| has_encoder);
                 let texts = split_passages(version).into_iter().chain(joined);
@@ -194,7 +187,7 @@ impl Sources {
         }
         let mut commands = Packs::read(desk, db).await?.command_examples();
         commands.retain(|_| !passages.is_empty());
-        Ok(Self { topics, passages, commands })
+        Ok(Self { topics, passages, commands, has_encoder })
     }
 
     async fn into_index(self, desk: &Desk) -> Result<Arc<Index>> {
@@ -215,9 +208,10 @@ impl Sources {
                 .filter_map(|(command, id)| Some((command, vector(id)?)))
                 .collect();
             let vocabularies = collect_vocabularies(&self.topics);
+            let Self { topics, passages, has_encoder, .. } = self;
             let mut index =
-                Index { topics: self.topics, commands, vocabularies, ..Index::default() };
-            for ((topic, audience, text), id) in self.passages.into_iter().zip(ids) {
+                Index { topics, commands, has_encoder, vocabularies, ..Index::default() };
+            for ((topic, audience, text), id) in passages.into_iter().zip(ids) {
                 let terms = terms(&text);
                 let passage = Passage { topic, audience, terms: terms.len(), vector: vector(id) };
                 terms.into_iter().for_each(|term| {

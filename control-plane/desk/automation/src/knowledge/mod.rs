@@ -6,6 +6,7 @@ mod html;
 mod import;
 pub mod index;
 pub mod search;
+mod terms;
 mod titles;
 
 use anyhow::{Result, ensure};

@@ -15,7 +15,8 @@ use desk_platform::{Desk, markdown, words};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::index::{Audience, Index, Passage, Topic, terms};
+use super::index::{Audience, Index, Passage, Topic};
+use super::terms::{self, terms};
 use super::{Article, Purpose};
 
 const QUERY_CHARS_MAX: usize = 1_000;
@@ -27,6 +28,11 @@ const ANSWER_BYTES_MAX: usize = 1_500;
 /// best passages, were chosen on BANKING77's training set.
 const WORD_SHARE: f32 = 0.15;
 const PASSAGE_WEIGHTS: [f32; 3] = [0.6, 0.25, 0.15];
+/// The built-in model gives short questions without spaces low cosines, so words raise their score by up to
+/// this share of what it lacks of 1.
+const WORD_BONUS: f32 = 0.7;
+/// Below it, a text without spaces shares only a common character with the question.
+const UNSPACED_SCORE_MIN: f32 = 0.05;
 
 pub struct Match {
     topic: usize,
@@ -50,12 +56,14 @@ impl Index {
         let readable = self.passages.iter().filter(is_readable);
         let count = readable.clone().count().max(1) as f32;
         let mut scores = vec![0.0; self.passages.len()];
-        let mut total = f32::MIN_POSITIVE;
+        let rarity = |matching: f32| ((count - matching + 0.5) / (matching + 0.5)).ln_1p();
+        // As if it had one more unknown term, so that a single character is no full match.
+        let mut total = if terms::is_unspaced(query) { rarity(0.0) } else { f32::MIN_POSITIVE };
         for term in terms(query) {
             let found = self.postings.get(&term).map_or(&[][..], Vec::as_slice);
             let passages = found.iter().filter_map(|index| self.passages.get(*index));
             let matching = passages.filter(is_readable).count() as f32;
-            let weight = ((count - matching + 0.5) / (matching + 0.5)).ln_1p();
+            let weight = rarity(matching) * terms::weight(&term, matching > 0.0);
             total += weight;
             for passage in found {
                 scores.get_mut(*passage).into_iter().for_each(|score| *score += weight);
@@ -81,16 +89,19 @@ impl Index {
     }
 
     fn rank(&self, query: &str, vector: Option<&Vector>, audience: Audience) -> Vec<Match> {
+        let is_unspaced = terms::is_unspaced(query);
+        let combine = |cosine: f32, words: f32| match is_unspaced && self.has_encoder {
+            true => cosine + (1.0 - cosine) * words * WORD_BONUS,
+            false => cosine * (1.0 - WORD_SHARE) + words * WORD_SHARE,
+        };
+        let least = if is_unspaced { UNSPACED_SCORE_MIN } else { 0.0 };
         let scores = self.passages.iter().zip(self.score_words(query, audience));
         let scores =
             scores.filter(|(passage, _)| passage.audience >= audience).map(|(passage, words)| {
                 let cosine = vector
                     .zip(passage.vector.as_ref())
                     .and_then(|(query, passage)| query.cosine(passage));
-                (
-                    passage.topic,
-                    cosine.map_or(words, |cosine| cosine * (1.0 - WORD_SHARE) + words * WORD_SHARE),
-                )
+                (passage.topic, cosine.map_or(words, |cosine| combine(cosine, words)))
             });
         let mut scores = Vec::from_iter(scores);
         let matches = scores.chunk_by_mut(|left, right| left.0 == right.0).filter_map(|passages| {
@@ -99,7 +110,7 @@ impl Index {
                 passages.iter().zip(PASSAGE_WEIGHTS).map(|((_, score), weight)| score * weight);
             let score =
                 weighted.sum::<f32>() / PASSAGE_WEIGHTS.iter().take(passages.len()).sum::<f32>();
-            passages.first().filter(|_| score > 0.0).map(|&(topic, _)| Match { topic, score })
+            passages.first().filter(|_| score > least).map(|&(topic, _)| Match { topic, score })
         });
         let mut matches = Vec::from_iter(matches);
         matches.sort_by(|left, right| right.score.total_cmp(&left.score));
