@@ -20,6 +20,7 @@ pub use self::cli::main;
 async fn open(config: Config) -> anyhow::Result<Arc<Desk>> {
     let desk = Desk::open(config, app()).await?;
     maintenance::begin_signed_audit(&desk).await?;
+    desk_platform::engines::stored::load(&desk).await?;
     Ok(desk)
 }
 

@@ -140,9 +140,23 @@ pub(crate) async fn erase(mesh: &Mesh, calls: &BTreeSet<String>, dry_run: bool) 
     outcome.map(|()| count)
 }
 
+/// Leaves out the store that `up` has prepared on another host, as long as no app records there.
 async fn list_domains(mesh: &Mesh) -> Result<Vec<Domain>> {
     let ask = async |channel, request| AppsClient::new(channel).list_domains(request).await;
-    Ok(mesh.call(ListRequest::default(), ask).await?.domains)
+    let mut domains = mesh.call(ListRequest::default(), ask).await?.domains;
+    let is_elsewhere = |it: &Domain| {
+        it.domain_id.ends_with("-recordings")
+            && it.place.starts_with('/')
+            && it.place.ends_with("/recordings")
+            && !Path::new(&it.place).is_dir()
+    };
+    if domains.iter().any(is_elsewhere)
+        && let Ok(apps) = meshctl_client::apps::list(mesh).await
+    {
+        domains
+            .retain(|it| !is_elsewhere(it) || apps.iter().any(|app| app.domain_id == it.domain_id));
+    }
+    Ok(domains)
 }
 
 fn make_keys(file: &Path, printer: &Printer) -> Result<()> {

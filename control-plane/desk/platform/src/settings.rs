@@ -107,7 +107,7 @@ pub struct Settings {
     /// By language.
     pub survey: BTreeMap<String, Survey>,
     pub retention: Retention,
-    /// Whether `desk.toml` has an engine for it.
+    /// Whether there is an engine for it.
     #[serde(skip_deserializing)]
     can_translate: bool,
     #[serde(skip_deserializing)]
@@ -217,9 +217,9 @@ pub fn routes(api: &mut Api) {
 async fn read(cx: Context, _: NoParams, _: Empty) -> Result<Settings> {
     let engines = &cx.config.engines;
     Ok(Settings {
-        can_translate: engines.translation.is_some(),
+        can_translate: cx.can_translate(),
         can_transcribe: engines.transcription.is_some(),
-        can_interpret: engines.translation.is_some() && engines.synthesis.is_some(),
+        can_interpret: cx.can_translate() && engines.synthesis.is_some(),
         can_summarize: engines.chat.is_some(),
         ..Settings::load(&mut cx.store.read().await?).await?
     })

@@ -4,13 +4,13 @@ use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use desk_platform::config::Config;
-use desk_platform::engines::download::{DEFAULT_MODEL, Model};
+use desk_platform::engines::download::{Cause, DEFAULT_DIR, DEFAULT_HUB, DEFAULT_MODEL, Model};
 use toml_edit::{DocumentMut, Item, Table};
 use url::Url;
 
-const DEFAULT_DIR: &str = "model";
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const MEGABYTE: u64 = 1_000_000;
 
 #[derive(clap::Subcommand)]
@@ -26,7 +26,7 @@ pub(crate) struct Options {
     #[arg(long)]
     pub(crate) dir: Option<PathBuf>,
     /// Hugging Face, or a mirror of it
-    #[arg(long, value_name = "URL", default_value = "https://huggingface.co")]
+    #[arg(long, value_name = "URL", default_value = DEFAULT_HUB)]
     pub(crate) hub: Url,
 }
 
@@ -55,7 +55,9 @@ pub(crate) async fn fetch(model: &Model<'_>, path: &Path, options: &Options) -> 
             eprintln!("{} of {total} MB…", bytes / MEGABYTE);
         }
     };
-    model.download(&options.hub, &dir, &mut progress).await?;
+    let client = mesh_storage::http::client(STALL_TIMEOUT);
+    let outcome = model.download(&client, &options.hub, &dir, &mut progress).await;
+    outcome.map_err(|error| anyhow!("{error:#}: {}", fix(Cause::of(&error))))?;
 
     // A relative path stays right when a backup is restored elsewhere.
     let value = dir.strip_prefix(&home).unwrap_or(&dir).display().to_string();
@@ -77,6 +79,16 @@ pub(crate) async fn fetch(model: &Model<'_>, path: &Path, options: &Options) -> 
         },
     };
     Ok(format!("the model is complete, and its hashes are right\n{next}"))
+}
+
+const fn fix(cause: Cause) -> &'static str {
+    match cause {
+        Cause::Network => "try again later, set HTTPS_PROXY, or give --hub",
+        Cause::Interrupted => "run the command again to continue",
+        Cause::Hash => "run the command again, or check --hub",
+        Cause::Foreign => "delete it, or give another --dir",
+        Cause::Disk => "make room, or give another --dir",
+    }
 }
 
 fn add_to_config(path: &Path, dir: &str) -> Result<()> {

@@ -12,10 +12,12 @@ use desk_automation::knowledge::index;
 use desk_platform::config::Config;
 use desk_platform::engines::download::{Model, ModelFile};
 use desk_platform::engines::embeddings::Vector;
+use desk_platform::engines::installation::install;
 use desk_platform::now;
 use futures_util::FutureExt as _;
 use serde_json::{Map, Value, json};
 
+use super::engines::finding;
 use super::site::{Site, serve};
 use crate::cli::model::{Options, fetch};
 
@@ -108,14 +110,7 @@ impl Site {
     }
 
     async fn embed(&self, texts: &[&str], timeout: Duration) -> anyhow::Result<Vec<Vector>> {
-        self.desk
-            .config
-            .engines
-            .embeddings
-            .as_ref()
-            .unwrap()
-            .embed(&self.desk, texts, timeout)
-            .await
+        self.desk.embeddings().unwrap().embed(&self.desk, texts, timeout).await
     }
 
     async fn knowledge_finding(&self) -> String {
@@ -249,16 +244,69 @@ async fn serve_hub() -> (String, Ranges) {
     (serve(Router::new().fallback(handle)).await, ranges)
 }
 
-async fn fetch_tiny(config: &Path, hub: &str, dir: Option<&Path>) -> String {
+fn describe_tiny() -> &'static Model<'static> {
     let files = tiny_model(1).map(|(name, bytes)| {
         let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &bytes);
-        (name, bytes.len() as u64, hex::encode(hash.as_ref()))
+        ModelFile { name, bytes: bytes.len() as u64, sha256: hex::encode(hash.as_ref()).leak() }
     });
-    let files =
-        files.each_ref().map(|(name, bytes, sha256)| ModelFile { name, bytes: *bytes, sha256 });
-    let model = Model { repository: "acme/tiny", revision: "1", files: &files };
+    Box::leak(Box::new(Model {
+        repository: "acme/tiny",
+        revision: "1",
+        files: Vec::from(files).leak(),
+    }))
+}
+
+async fn fetch_tiny(config: &Path, hub: &str, dir: Option<&Path>) -> String {
     let options = Options { dir: dir.map(Into::into), hub: hub.parse().unwrap() };
-    fetch(&model, config, &options).await.unwrap_or_else(|error| format!("{error:#}"))
+    fetch(describe_tiny(), config, &options).await.unwrap_or_else(|error| format!("{error:#}"))
+}
+
+#[tokio::test]
+async fn an_administrator_turns_on_the_model_for_every_instance() {
+    let (hub, _) = serve_hub().await;
+    let site = Site::start(false).await;
+    let other = site.sibling(&|text| text).await;
+    site.article("hours/en", QUESTION, "Nine to five.", "public").await;
+    let turn_on = async |site: &Site, hub: &str| {
+        site.put("engine/embeddings", &format!("hub = '{hub}'"), None).await.ok();
+        site.api.get("/v1/engines").await;
+        install(&site.desk, describe_tiny()).await.unwrap();
+        other.api.get("/v1/engines").await
+    };
+    let uses_model = async |site: &Site| {
+        let found = site.api.send("POST /v1/article-searches", json!({ "query": "open?" })).await;
+        found.ok()["uses_embeddings"] == true
+    };
+    site.put("engine/embeddings", "hub = 'mirror'", None).await.refused(400, "hub");
+
+    let confined = site.sibling(&|text| text.replace("reach = ['127.0.0.1']", "")).await;
+    assert_eq!(turn_on(&confined, &hub).await["downloads"][0]["failure"]["cause"], "network");
+    for (path, cause, expected) in [
+        ("absent", "network", "answered 404"),
+        ("forged", "hash", "SHA-256"),
+        ("broken", "interrupted", "it ended after 1000"),
+    ] {
+        let state = turn_on(&site, &format!("{hub}/{path}")).await;
+        assert_eq!(state["downloads"][0]["failure"]["cause"], cause, "{state}");
+        assert!(finding(&other, "model download").await.contains(expected));
+        assert_eq!(state["has_model"], false);
+    }
+
+    let state = turn_on(&site, &hub).await;
+    assert_eq!(json!([state["has_model"], state["downloads"]]), json!([true, []]));
+    assert_eq!(site.api.get("/v1/bot").await["lacks_vectors"], true);
+    site.run_jobs(now()).await;
+    let restarted = site.sibling(&|text| text).await;
+    assert!(uses_model(&other).await && uses_model(&restarted).await);
+    assert_eq!(finding(&restarted, "model download").await, "Ok: it is downloaded");
+
+    let configured = site.with_encoder("absent").await;
+    assert_eq!(configured.api.get("/v1/engines").await["embeddings"], "configuration");
+    assert!(!uses_model(&configured).await);
+    configured.put("engine/embeddings", "", None).await.refused(409, "desk.toml");
+    site.api.ask("DELETE /v1/documents/engine/embeddings").await.ok();
+    assert_eq!(other.api.get("/v1/engines").await["embeddings"], "none");
+    assert!(!uses_model(&other).await);
 }
 
 #[tokio::test]

@@ -28,7 +28,7 @@ async fn with_model(site: &Site, url: &str, keys: &str) -> Site {
 }
 
 /// Returns the level and the message of a finding of `desk check`.
-async fn finding(site: &Site, subject: &str) -> String {
+pub(super) async fn finding(site: &Site, subject: &str) -> String {
     let mut found = health::findings(&site.desk).await;
     found.retain(|it| it.subject == subject);
     found.iter().map(|it| format!("{:?}: {}", it.level, it.message)).collect()
@@ -422,4 +422,42 @@ async fn a_setting_that_the_engine_cannot_use_is_refused() {
         let error = format!("{:#}", opened.err().unwrap());
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[tokio::test]
+async fn an_administrator_enters_a_translation_engine_that_obeys_reach_and_residency() {
+    let (url, log) = mock(|request, _| match request.contains("the-key") {
+        true => (200, json!({ "translatedText": "Gracias." })),
+        false => (403, json!({ "error": "Invalid API key" })),
+    })
+    .await;
+    let site = Site::start(false).await;
+    let check = async |site: &Site| {
+        site.api.send("POST /v1/translation-checks", json!({ "language": "es" })).await
+    };
+    let text = format!("url = '{url}/translate'");
+    check(&site).await.refused(409, "Settings, Features");
+    site.put("engine/translation", "url = 'translate'", None).await.refused(400, "url");
+    site.put("engine/translation", "command = ['cat']", None).await.refused(400, "command");
+    site.put("engine/chat", &text, None).await.refused(400, "embeddings or translation");
+    site.put("engine/translation", &text, Some("wrong")).await.ok();
+    check(&site).await.refused(424, "403");
+    assert!(finding(&site, "translation").await.starts_with("Warning"));
+
+    site.put("engine/translation", &text, Some("the-key")).await.ok();
+    assert_eq!(check(&site).await.ok()["text"], "Gracias.");
+    assert!(!json!(site.rows("document").await).to_string().contains("the-key"));
+    let moved = "url = 'https://other.example/translate'";
+    site.put("engine/translation", moved, None).await.refused(400, "entered again");
+    let restarted = site.sibling(&|text| text).await;
+    assert_eq!(restarted.api.get("/v1/settings").await["can_translate"], true);
+
+    log.lock().unwrap().clear();
+    let confined = site.sibling(&|text| text.replace("reach = ['127.0.0.1']", "")).await;
+    check(&confined).await.refused(424, "DEPENDENCY_FAILED");
+    let resident = with_engines(&site, "[residency]\nregions = ['eu']\n").await;
+    assert!(finding(&resident, "translation").await.contains("must be one of eu"));
+    let configured = with_engines(&site, "[engines.translation]\ncommand = ['cat']\n").await;
+    assert_eq!(check(&configured).await.ok()["text"], "Thank you for your order.");
+    assert!(log.lock().unwrap().is_empty());
 }

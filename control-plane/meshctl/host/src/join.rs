@@ -205,6 +205,7 @@ async fn start(run: &mut Run<'_>, file: &HostFile, printer: &Printer) -> Result<
     run.check_requirements().await?;
     run.state.has_objects = true;
     run.state.has_telephony_role = true;
+    run.state.has_recording_store = true;
     run.state.save(&run.host.layout)?;
     run.host.settings.save(&run.host.layout)?;
     install_keys(run, file, printer).await?;

@@ -7,7 +7,7 @@ use control_core::config::{self, Key};
 use control_core::object::{ABSENT, Object};
 use control_core::state::{State, check_config_etag, tenant_of_draft};
 use proto::control::config_object::Kind;
-use proto::control::{App, Centre, ConfigChange, ConfigEntry, ConfigObject, Screening};
+use proto::control::{App, Centre, ConfigChange, ConfigEntry, ConfigObject, Domain, Screening};
 use proto::violation::Violation;
 use tonic::Code;
 use url::Url;
@@ -29,6 +29,8 @@ pub(super) struct TenantObjects {
     /// The trunks that the tenant was given.
     pub trunks: Vec<String>,
     pub apps_with_tokens: Vec<String>,
+    /// The recording store `TENANT-recordings`, if an operator has created it.
+    pub domain: Option<String>,
 }
 
 /// Returns a tenant's centre, screening and menus, without secrets.
@@ -49,7 +51,9 @@ impl TenantObjects {
         let centre = centre_in(&entries);
         let grants = state.tenant(tenant).and_then(|tenant| tenant.grants);
         let tokens = state.app_tokens().filter(|token| token.tenant == tenant);
+        let domain = format!("{tenant}-recordings");
         Self {
+            domain: state.object(&Domain::key("", &domain)).map(|_| domain),
             tenant: tenant.to_owned(),
             template: centre.and_then(|it| state.app(&it.app)).filter(|app| app.tenant == tenant),
             trunks: grants.unwrap_or_default().trunk_ids,
@@ -82,6 +86,12 @@ impl TenantObjects {
             let settings = self.settings(&change.key, &change.etag).cloned().unwrap_or_default();
             let App { app_id, menu, .. } = std::mem::take(app);
             *app = App { app_id, menu, url: String::new(), etag: String::new(), ..settings };
+            let records = app.menu.iter().flat_map(|menu| &menu.steps).any(|step| step.record);
+            if records && app.domain_id.is_empty() {
+                let usual = self.template.as_ref().map(|it| &it.domain_id);
+                let domain = usual.filter(|id| !id.is_empty()).or(self.domain.as_ref());
+                app.domain_id = domain.cloned().unwrap_or_default();
+            }
             // Either server might ring somebody, which the test call of a draft must not.
             if tenant_of_draft(&app.app_id).is_some() {
                 app.fallback_url.clear();

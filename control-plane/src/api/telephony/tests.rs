@@ -61,6 +61,7 @@ fn stored() -> TenantObjects {
         template: Some(App { secrets: vec!["the-secret".into()], ..line() }),
         trunks: vec!["pbx".into()],
         apps_with_tokens: vec!["line".into()],
+        domain: None,
     }
 }
 
@@ -152,6 +153,19 @@ fn a_draft_gets_no_fallback_url_and_no_status_url() {
         let Some(Kind::App(app)) = new.object.unwrap().kind else { panic!("{id} is no app") };
         assert_eq!([app.fallback_url, app.status_url], [expected; 2], "{id}");
         assert_eq!(app.events_url, line().events_url);
+    }
+}
+
+#[test]
+fn only_a_menu_that_records_gets_the_tenants_recording_store() {
+    let objects = TenantObjects { domain: Some("acme-recordings".into()), ..stored() };
+    for (record, expected) in [(false, ""), (true, "acme-recordings")] {
+        let steps = vec![MenuStep { record, ..MenuStep::default() }];
+        let app = App { menu: Some(Menu { steps, ..Menu::default() }), ..menu("line", "") };
+        let mut new = change(Kind::App(app), "1");
+        objects.complete(&mut new);
+        let Some(Kind::App(app)) = new.object.unwrap().kind else { panic!("it is no app") };
+        assert_eq!(app.domain_id, expected);
     }
 }
 

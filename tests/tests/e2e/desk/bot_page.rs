@@ -4,17 +4,32 @@ use anyhow::{Result, ensure};
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use serde_json::json;
 use tests::console::{go, shows};
-use tests::desk::{Api, CHAT_SECRET, init_alone, write_in_chat};
+use tests::desk::{Api, CHAT_SECRET, init_alone, serve_http, write_in_chat};
 
 use super::page::{click, fill, open, submit};
 use crate::console::pages::inspect;
 
+const ENGINE: &str = "127.0.0.1:8600";
 const QUESTION: &str = "How long does delivery take?";
 
 async fn say(page: &Page, text: &str, reply: &str) -> Result<()> {
     fill(page, ".test-chat [name=message]", text).await?;
     click(page, "Send").await?;
     shows(page, reply).await
+}
+
+/// The server translates, but is no mirror of the model.
+async fn turn_on_engines(page: &Page) -> Result<()> {
+    let answer = r#"{"translatedText": "Gracias por su pedido."}"#;
+    serve_http(ENGINE, move |_| Some(("application/json", answer.to_owned()))).await?;
+    go(page, "/settings/features").await?;
+    click(page, "Use a mirror").await?;
+    submit(page, "model-mirror", &[("hub", &format!("http://{ENGINE}"))]).await?;
+    shows(page, "The download was interrupted").await?;
+    click(page, "Enter an engine").await?;
+    submit(page, "translation-engine", &[("url", &format!("http://{ENGINE}/translate"))]).await?;
+    shows(page, "Gracias por su pedido").await?;
+    inspect(page, "desk-features").await
 }
 
 #[test]
@@ -38,6 +53,7 @@ fn a_draft_that_breaks_a_saved_conversation_is_published_only_by_force() {
         let browser = BrowserOptions::new(Engine::Chromium).start(dir.path()).await?;
         let page = open(&browser, &desk.link().await?).await?;
         go(&page, "/bot").await?;
+        shows(&page, "The bot's model is missing").await?;
         say(&page, QUESTION, "Two working days.*Sources.*Used").await?;
         click(&page, "Save as a test").await?;
         submit(&page, "bot-test", &[("name", "Delivery")]).await?;
@@ -68,6 +84,7 @@ fn a_draft_that_breaks_a_saved_conversation_is_published_only_by_force() {
         let fields = [("name", "students"), ("title", "Students"), ("text", "Ten percent.")];
         submit(&page, "bot-unanswered", &fields).await?;
         shows(&page, r"Review the changes \(2\)").await?;
-        page.wait_for("!document.body.innerText.includes('Student discount')").await
+        page.wait_for("!document.body.innerText.includes('Student discount')").await?;
+        Box::pin(turn_on_engines(&page)).await
     });
 }

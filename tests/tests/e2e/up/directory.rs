@@ -11,7 +11,7 @@ use tests::console::{go, shows};
 use tests::host::Host;
 
 use super::{INTERRUPT, NUMBER, expect, is_answered, link_in, log_in, start_carrier, test_call};
-use crate::desk::page::click;
+use crate::desk::page::{click, submit};
 use crate::machine::{TIMEOUT, logged, run_apart, sh};
 
 pub(super) const DIR: &str = "/var/lib/user/mesh";
@@ -87,6 +87,11 @@ fn a_test_call_has_audio_and_users_survive_a_kill_and_a_new_address() {
             let browser = BrowserOptions::new(Engine::Chromium).start(dir.path()).await?;
             let agent = log_in(&browser, link_in(&printed)?).await?;
             test_call(&browser, &agent).await?;
+            laptop.0.refused(&format!("ls {DIR}/recordings/main"))?;
+            go(&agent, "/settings/features").await?;
+            click(&agent, "Record calls").await?;
+            submit(&agent, "record-calls", &[]).await?;
+            shows(&agent, "Menus that record: 1 of 1").await?;
             expect(&laptop.refused(&format!("up --dir {DIR}"))?, &["another `meshctl up`"])?;
 
             up.signal(Signal::KILL)?;
@@ -108,6 +113,13 @@ fn a_test_call_has_audio_and_users_survive_a_kill_and_a_new_address() {
             }
             test_call(&browser, &agent).await?;
             laptop.0.run(&format!("test $(grep -c . {DIR}/pop/data/cdr.jsonl) -ge 3"))?;
+            laptop.until(&format!("find {DIR}/recordings -name '*.end' | grep .")).await?;
+            let listed = laptop.meshctl("recordings list")?;
+            let id = listed.split_whitespace().find(|it| it.len() == 34 && it.starts_with("RE"));
+            let key = format!("--private-key {DIR}/desk/recording-store.key");
+            laptop.meshctl(&format!("recordings verify {} {key}", id.unwrap_or_default()))?;
+            go(&agent, "/settings/health").await?;
+            shows(&agent, "desk reads what the menus record").await?;
 
             ensure!(up.stop(TIMEOUT).is_some_and(|status| status.success()), "{}", up.log_tail(20));
             laptop.0.refused(PROCESSES).map(drop)

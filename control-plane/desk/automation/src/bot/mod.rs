@@ -106,7 +106,7 @@ impl Bot {
 
     /// Makes it fail when the embedding engine does, instead of comparing words.
     pub(crate) fn without_fallback(self, desk: &Desk) -> Result<Self> {
-        let needs_vectors = desk.config.engines.embeddings.is_some() && !self.index.is_empty();
+        let needs_vectors = desk.embeddings().is_some() && !self.index.is_empty();
         anyhow::ensure!(!needs_vectors || self.index.has_all_vectors(), ENGINE_FAILED);
         Ok(Self { needs_vectors, ..self })
     }

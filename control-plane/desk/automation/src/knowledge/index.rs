@@ -12,7 +12,6 @@ use desk_platform::engines::embeddings::Vector;
 use desk_platform::jobs::{self, Job};
 use desk_platform::keys::sha256_hex;
 use desk_platform::language::{Text, has_common_words, primary};
-use desk_platform::maintenance::ServerStarting;
 use desk_platform::packs::Packs;
 use desk_platform::packs::commands::Command;
 use desk_platform::store::{Db, args};
@@ -168,7 +167,7 @@ impl Sources {
         all.extend(articles.clone());
         let mut topics = Vec::new();
         let mut passages = Vec::new();
-        let engine = desk.config.engines.embeddings.as_ref();
+        let engine = desk.embeddings();
         let has_encoder = engine.is_some_and(|engine| engine.path.is_some());
         for versions in all.into_values().filter(|versions| !versions.is_empty()) {
             for version in &versions {
@@ -191,7 +190,7 @@ impl Sources {
     }
 
     async fn into_index(self, desk: &Desk) -> Result<Arc<Index>> {
-        let engine = desk.config.engines.embeddings.as_ref();
+        let engine = desk.embeddings();
         let id_of = |text: &String| engine.map(|engine| engine.vector_id(text));
         let ids = Vec::from_iter(self.passages.iter().map(|(.., text)| id_of(text)));
         let commands =
@@ -363,7 +362,7 @@ impl Topic {
 /// Call it in the transaction that changes an article or a flow.
 pub async fn invalidate(desk: &Desk, db: &mut Db) -> Result<()> {
     db.set_meta(VERSION, &new_id()).await?;
-    if desk.config.engines.embeddings.is_some() {
+    if desk.expects_embeddings() {
         db.run("DELETE FROM job WHERE kind = 'embed' AND attempt = 0", args![]).await?;
         jobs::add(desk, db, &Embed {}, Some("embed")).await?;
     }
@@ -371,11 +370,7 @@ pub async fn invalidate(desk: &Desk, db: &mut Db) -> Result<()> {
 }
 
 /// The engine may be new.
-pub(super) async fn invalidate_at_start(
-    desk: &Desk,
-    db: &mut Db,
-    _: &ServerStarting,
-) -> Result<()> {
+pub(super) async fn follow_engine<E>(desk: &Desk, db: &mut Db, _: &E) -> Result<()> {
     invalidate(desk, db).await
 }
 
@@ -388,6 +383,9 @@ impl Job for Embed {
 
     /// Only this job deletes vectors, because one runs at a time and another follows each change.
     async fn run(self, desk: &Desk, _: &str) -> Result<()> {
+        // A later attempt may run on an instance that has it.
+        let is_ready = desk.embeddings().is_some() || !desk.expects_embeddings();
+        ensure!(is_ready, "this instance has not downloaded the model yet");
         let unused = add_vectors(desk).await?;
         let mut db = desk.store.write().await?;
         for id in unused {
@@ -399,7 +397,7 @@ impl Job for Embed {
 
 /// Computes the missing vectors, and returns the ids of those whose texts are gone.
 pub(crate) async fn add_vectors(desk: &Desk) -> Result<Vec<String>> {
-    if desk.config.engines.embeddings.is_none() {
+    if desk.embeddings().is_none() {
         return Ok(Vec::new());
     }
     let sources =
@@ -414,7 +412,7 @@ pub(crate) async fn add_vectors(desk: &Desk) -> Result<Vec<String>> {
 
 /// Returns the ids of the stored vectors of other texts.
 async fn store_vectors(desk: &Desk, texts: Vec<&str>) -> Result<Vec<String>> {
-    let Some(engine) = &desk.config.engines.embeddings else { return Ok(Vec::new()) };
+    let Some(engine) = desk.embeddings() else { return Ok(Vec::new()) };
     let stored: Vec<String> = desk.store.all("SELECT id FROM embedding", args![]).await?;
     let mut missing =
         BTreeMap::from_iter(texts.into_iter().map(|text| (engine.vector_id(text), text)));
@@ -439,9 +437,9 @@ async fn store_vectors(desk: &Desk, texts: Vec<&str>) -> Result<Vec<String>> {
 pub async fn check(desk: &Desk) -> Result<String> {
     let index = Index::current(desk).await?;
     let all = index.passages.len();
-    let Some(engine) = &desk.config.engines.embeddings else {
+    let Some(engine) = desk.embeddings() else {
         return Ok(format!(
-            "{all} passages, found by their words; desk model fetch adds search by meaning"
+            "{all} passages, found by their words; Settings, Features or desk model fetch adds search by meaning"
         ));
     };
     let probe = engine.embed(desk, &["Where is my order?"], Duration::from_secs(5)).await?;

@@ -10,6 +10,7 @@ mod terms;
 mod titles;
 
 use anyhow::{Result, ensure};
+use desk_platform::engines::stored::ModelChanged;
 use desk_platform::error::{
     check_line, check_name, check_text, check_url, check_version, conflict, invalid, not_found,
     read_language,
@@ -134,7 +135,8 @@ impl Article {
 pub fn register(app: &mut App) {
     app.routes(routes);
     app.job::<index::Embed>();
-    app.on::<ServerStarting>(index::invalidate_at_start);
+    app.on::<ServerStarting>(index::follow_engine);
+    app.on::<ModelChanged>(index::follow_engine);
     app.tables(
         Treatment::Impersonal,
         &[

@@ -132,13 +132,7 @@ pub async fn find_in(
 ) -> Result<Matches> {
     let query = words::excerpt(query, QUERY_CHARS_MAX);
     let has_vectors = index.passages.iter().any(|passage| passage.vector.is_some());
-    let vector = match desk
-        .config
-        .engines
-        .embeddings
-        .as_ref()
-        .filter(|_| has_vectors && !query.is_empty())
-    {
+    let vector = match desk.embeddings().filter(|_| has_vectors && !query.is_empty()) {
         Some(engine) => {
             engine.embed(desk, &[&query], timeout).await.ok().and_then(|mut all| all.pop())
         }

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use tokio::sync::Semaphore;
+use url::Url;
 
 use super::{Residency, read_secret};
 use crate::error::check_url;
@@ -35,9 +36,31 @@ pub struct Engines {
     /// `url` and `model` for summaries, a scorecard's questions and the
     /// [bot](/manual/bots/#what-a-chat-model-may-propose).
     pub chat: Option<Engine>,
+    #[serde(skip)]
+    stored: Mutex<StoredEngines>,
+    #[serde(skip)]
+    pub(crate) built_in: OnceLock<Engine>,
 }
 
-#[derive(Deserialize)]
+/// What an administrator has turned on, unless the file has that engine.
+#[derive(Default)]
+pub(crate) struct StoredEngines {
+    pub model_request: Option<ModelRequest>,
+    /// It is requested, and this instance has its files.
+    pub has_model: bool,
+    /// The error says why the document cannot be used.
+    pub translation: Option<Result<Arc<Engine>, String>>,
+    pub translation_fingerprint: Option<String>,
+}
+
+#[derive(Clone, PartialEq)]
+pub(crate) struct ModelRequest {
+    pub hub: Url,
+    /// Of the document. Saving it again starts another attempt.
+    pub version: i64,
+}
+
+#[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Engine {
     /// The address of the engine's [interface](/manual/speech/#engines).
@@ -65,6 +88,9 @@ pub struct Engine {
     /// [Further fields](/manual/speech/#further-parameters) of each request, which replace desk's own.
     #[serde(default)]
     pub(crate) parameters: Map<String, Value>,
+    /// The key, which may be empty, of an engine that an administrator has entered. Its address must obey `reach`.
+    #[serde(skip)]
+    pub(crate) entered_key: Option<String>,
     #[serde(skip)]
     pub(crate) running: OnceLock<Semaphore>,
     #[serde(skip)]
@@ -77,8 +103,12 @@ pub struct Engine {
 }
 
 impl Engines {
+    pub(crate) fn stored(&self) -> MutexGuard<'_, StoredEngines> {
+        self.stored.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {
-        let Self { embeddings, translation, transcription, synthesis, chat } = self;
+        let Self { embeddings, translation, transcription, synthesis, chat, .. } = self;
         let all = [embeddings, translation, transcription, synthesis, chat];
         all.into_iter()
             .flatten()
@@ -86,7 +116,7 @@ impl Engines {
     }
 
     pub fn check(&self, residency: &Residency) -> Result<()> {
-        let Self { embeddings, translation, transcription, synthesis, chat } = self;
+        let Self { embeddings, translation, transcription, synthesis, chat, .. } = self;
         for (name, engine) in [
             ("embeddings", embeddings),
             ("translation", translation),
@@ -126,6 +156,14 @@ impl Engines {
 }
 
 impl Engine {
+    pub(crate) fn at(path: PathBuf) -> Self {
+        Self { path: Some(path), ..Self::default() }
+    }
+
+    pub(crate) fn entered(url: String, model: Option<String>, key: String) -> Self {
+        Self { url: Some(url), model, entered_key: Some(key), ..Self::default() }
+    }
+
     fn check_request(&self, name: &str) -> Result<()> {
         let is_chat = matches!(name, "chat" | "translation") && self.model.is_some();
         ensure!(
@@ -151,7 +189,9 @@ impl Engine {
     }
 
     pub(crate) fn key(&self) -> Result<Option<String>> {
-        self.key_file.as_ref().map(|path| read_secret("key_file", path)).transpose()
+        let entered = self.entered_key.clone().filter(|key| !key.is_empty());
+        let read = self.key_file.as_ref().map(|path| read_secret("key_file", path));
+        Ok(read.transpose()?.or(entered))
     }
 }
 

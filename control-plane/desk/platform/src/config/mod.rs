@@ -14,9 +14,13 @@ use mesh_web::oidc;
 use serde::Deserialize;
 use url::Url;
 
+pub(crate) use self::engines::ModelRequest;
 pub use self::engines::{Engine, Engines};
 use crate::roles::Role;
 use crate::store::Replication;
+
+/// `meshctl up` writes it beside the file, with the keys of `[recordings]`.
+const RECORDING_STORE: &str = "recording-store.toml";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -181,6 +185,9 @@ pub struct Recordings {
     pub place: String,
     /// The files of its private keys.
     pub keys: Vec<PathBuf>,
+    /// It is the store that `meshctl up` has prepared.
+    #[serde(skip)]
+    pub is_default: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -241,6 +248,7 @@ impl Config {
         let mut config: Self = parse_toml(text)?;
         config.check()?;
         config.engines.check(&config.residency)?;
+        config.add_default_store(&dir.join(RECORDING_STORE))?;
         config.resolve_paths(dir);
         config.lax_settings = Program::Desk.find_lax(text);
         config.reach.extend(["0.0.0.0/0".into(), "::/0".into()]);
@@ -321,6 +329,21 @@ impl Config {
             "database must be one file, or URLs like postgres://USER@HOST/DATABASE"
         );
         self.replication.iter().try_for_each(Replication::check)
+    }
+
+    /// `[recordings]` replaces its place, but its key still opens the earlier recordings.
+    fn add_default_store(&mut self, path: &Path) -> Result<()> {
+        if !path.exists() {
+            return Ok(());
+        }
+        let store = mesh_host::text::read(path).map_err(anyhow::Error::from);
+        let store = store.and_then(|text| parse_toml::<Recordings>(&text));
+        let store = store.with_context(|| format!("{} is not valid", path.display()))?;
+        match &mut self.recordings {
+            Some(own) => own.keys.extend(store.keys),
+            None => self.recordings = Some(Recordings { is_default: true, ..store }),
+        }
+        Ok(())
     }
 
     fn resolve_paths(&mut self, dir: &Path) {

@@ -1,13 +1,24 @@
 //! The findings of the engines that no feature checks in its own way, and warnings about their settings.
 
+use std::time::Duration;
+
 use anyhow::anyhow;
 use proto::sound::model::Task;
 
-use super::{encoder, synthesis, translation};
+use super::download::DEFAULT_MODEL;
+use super::{api, encoder, installation, stored, synthesis, translation};
 use crate::health::{Check, Level, check};
 use crate::{App, Desk};
 
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+
 pub fn register(app: &mut App) {
+    app.routes(api::routes);
+    app.document(stored::DOCUMENT, 2, stored::check);
+    app.periodic("engines", POLL_INTERVAL, |desk| Box::pin(stored::follow(desk)));
+    app.periodic("model download", POLL_INTERVAL, |desk| {
+        Box::pin(installation::install(desk, &DEFAULT_MODEL))
+    });
     app.checks(checks);
     app.task(|desk| {
         for (_, warning) in warnings(&desk) {
@@ -43,6 +54,14 @@ fn checks(desk: &Desk) -> Vec<Check<'_>> {
     if engines.translation.is_some() {
         let fix = "check [engines.translation] in desk.toml; ignore this if it has no Spanish";
         checks.push(check("translation", Level::Warning, fix, translation::probe(desk)));
+    }
+    if engines.stored().translation.is_some() {
+        let fix = "check the engine in Settings, Features; ignore this if it has no Spanish";
+        checks.push(check("translation", Level::Warning, fix, translation::probe(desk)));
+    }
+    if engines.stored().model_request.is_some() {
+        let fix = "wait, and keep desk serve running. Until then, search compares words";
+        checks.push(check("model download", Level::Warning, fix, installation::check(desk)));
     }
     if engines.synthesis.is_some() {
         let fix = "check [engines.synthesis] in desk.toml";

@@ -4,18 +4,53 @@ use std::fs::{File, Permissions};
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Context as _, Error, Result, anyhow, bail, ensure};
 use axum::http::{Request, StatusCode};
 use desk_encoder::{CONFIG, TOKENIZER, WEIGHTS};
 use http_body_util::BodyExt as _;
 use object_store::client::{HttpClient, HttpRequestBody, HttpResponse};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use url::Url;
 
-const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+pub const DEFAULT_HUB: &str = "https://huggingface.co";
+/// Beside desk.toml.
+pub const DEFAULT_DIR: &str = "model";
 const REDIRECTS_MAX: usize = 5;
+
+/// Why a download has failed. A command and the workspace give different advice for it.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "DownloadFailureCause")]
+pub enum Cause {
+    Network,
+    Interrupted,
+    Hash,
+    /// The folder has a file of another model.
+    Foreign,
+    Disk,
+}
+
+#[derive(Debug)]
+struct Failure(Cause, String);
+
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.1)
+    }
+}
+
+impl Cause {
+    pub fn of(error: &Error) -> Self {
+        error.downcast_ref::<Failure>().map_or(Self::Disk, |failure| failure.0)
+    }
+
+    fn error(self, message: String) -> Error {
+        Error::msg(Failure(self, message))
+    }
+}
 
 pub struct Model<'a> {
     pub repository: &'a str,
@@ -59,9 +94,10 @@ impl Model<'_> {
 
     /// Continues an interrupted download, and replaces no file. `progress` gets the bytes so far.
     ///
-    /// It blocks on the disk, so it is for commands only.
+    /// It blocks on the disk, so a server gives it a thread.
     pub async fn download(
         &self,
+        client: &HttpClient,
         hub: &Url,
         dir: &Path,
         progress: &mut impl FnMut(u64),
@@ -69,25 +105,22 @@ impl Model<'_> {
         mesh_host::durable::create_dir(dir, 0o755)
             .with_context(|| format!("{} cannot be created", dir.display()))?;
         let lock = File::open(dir)?;
-        ensure!(lock.try_lock().is_ok(), "another download into {} is running", dir.display());
+        let is_running = format!("another download into {} is running", dir.display());
+        ensure!(lock.try_lock().is_ok(), Cause::Interrupted.error(is_running));
         let (present, missing): (Vec<_>, Vec<_>) =
             self.files.iter().partition(|file| dir.join(file.name).exists());
         let mut done = 0;
         for file in present {
             let path = dir.join(file.name);
-            ensure!(
-                file.matches(&path)?,
-                "{} is damaged or belongs to another model: delete it, or give another --dir",
-                path.display()
-            );
+            let is_foreign = format!("{} is damaged or belongs to another model", path.display());
+            ensure!(file.matches(&path)?, Cause::Foreign.error(is_foreign));
             done += file.bytes;
         }
-        let client = mesh_storage::http::client(STALL_TIMEOUT);
         let hub = hub.as_str().trim_end_matches('/');
         for file in missing {
             let url = format!("{hub}/{}/resolve/{}/{}", self.repository, self.revision, file.name);
             let mut progress = |bytes: u64| progress(done + bytes);
-            let download = file.download(&client, url.parse()?, dir, &mut progress);
+            let download = file.download(client, url.parse()?, dir, &mut progress);
             download.await.with_context(|| format!("{} was not downloaded", file.name))?;
             done += file.bytes;
         }
@@ -138,14 +171,11 @@ impl ModelFile<'_> {
             }
         }
         // An answer that ends early may also be a proxy's page, which the hash exposes in the end.
-        ensure!(
-            length >= self.bytes,
-            "it ended after {length} of {} bytes: run the command again to continue",
-            self.bytes
-        );
+        let is_short = format!("it ended after {length} of {} bytes", self.bytes);
+        ensure!(length >= self.bytes, Cause::Interrupted.error(is_short));
         if !self.matches(&path)? {
             std::fs::remove_file(&path)?;
-            bail!("its SHA-256 is not {}: run the command again, or check --hub", self.sha256);
+            bail!(Cause::Hash.error(format!("its SHA-256 is not {}", self.sha256)));
         }
         file.set_permissions(Permissions::from_mode(0o644))?;
         file.sync_all().with_context(unwritable)?;
@@ -165,7 +195,7 @@ async fn get(client: &HttpClient, mut url: Url, offset: u64) -> Result<HttpRespo
         let response = client.execute(request.body(HttpRequestBody::empty())?).await;
         let response = response.map_err(|error| {
             let cause = anyhow!(error).root_cause().to_string();
-            anyhow!("{host} cannot be reached ({cause}): set HTTPS_PROXY, or give --hub")
+            Cause::Network.error(format!("{host} cannot be reached ({cause})"))
         })?;
         let status = response.status();
         if status.is_success() {
@@ -173,9 +203,7 @@ async fn get(client: &HttpClient, mut url: Url, offset: u64) -> Result<HttpRespo
         }
         let location = response.headers().get("location").filter(|_| status.is_redirection());
         let location = location.and_then(|value| url.join(value.to_str().ok()?).ok());
-        url = location.with_context(|| {
-            format!("{host} answered {status}: try again later, or check --hub")
-        })?;
+        url = location.ok_or_else(|| Cause::Network.error(format!("{host} answered {status}")))?;
     }
-    bail!("there are too many redirections: check --hub")
+    Err(Cause::Network.error("there are too many redirections".to_owned()))
 }

@@ -103,7 +103,7 @@ impl Engine {
 
 /// Loads the model before the first question.
 pub(super) async fn preload(desk: &Desk) {
-    if let Some(engine) = &desk.config.engines.embeddings
+    if let Some(engine) = desk.embeddings()
         && let Some(path) = &engine.path
         && let Err(error) = engine.encode(desk, path, &[""], Duration::MAX).await
     {

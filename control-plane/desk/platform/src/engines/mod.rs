@@ -1,13 +1,16 @@
 //! Models that the operator runs behind standard APIs, and the encoder that desk runs itself. All are optional.
 
+mod api;
 pub mod chat;
 mod checks;
 mod deepgram;
 pub mod download;
 pub mod embeddings;
 mod encoder;
+pub mod installation;
 mod reasoning;
 mod refusal;
+pub mod stored;
 pub mod synthesis;
 pub mod transcription;
 pub mod translation;
@@ -107,9 +110,9 @@ impl Engine {
                 request = request.header("authorization", format!("Bearer {key}"));
             }
             let request = request.body(body.to_vec()).context("key_file must hold only the key")?;
-            let response =
-                exchange_within(&desk.engine_client, request, Duration::MAX, ANSWER_BYTES_MAX)
-                    .await;
+            let client =
+                if self.entered_key.is_some() { &desk.client } else { &desk.engine_client };
+            let response = exchange_within(client, request, Duration::MAX, ANSWER_BYTES_MAX).await;
             let response = response.map_err(|error| anyhow::anyhow!("{}", error.root_cause()))?;
             let (head, body) = response.into_parts();
             if head.status.is_success() {

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use proto::sound::language::{for_libretranslate, is_traditional_chinese};
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::refusal::Refusal;
 use super::{PROBE_TIMEOUT, reasoning};
 use crate::config::Engine;
-use crate::error::{invalid, no_engine, unavailable};
+use crate::error::{conflict, invalid, unavailable};
 use crate::{Desk, language};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -179,8 +179,13 @@ async fn translate_within(
     direction: Direction<'_>,
     timeout: Duration,
 ) -> Result<String> {
-    let engine =
-        desk.config.engines.translation.as_ref().ok_or_else(|| no_engine("translation"))?;
+    let engines = &desk.config.engines;
+    let entered = engines.stored().translation.clone().transpose();
+    let entered = entered.map_err(|why| unavailable(&anyhow!(why), "run desk check"))?;
+    let engine = engines.translation.as_ref().or(entered.as_deref()).ok_or_else(|| {
+        let fix = "an administrator enters one in Settings, Features";
+        conflict("NO_ENGINE", "there is no engine for translation", fix)
+    })?;
     if !engine.has_work(direction) || text.trim().is_empty() {
         return Ok(text.to_owned());
     }

@@ -46,6 +46,13 @@ impl Sockets {
         current.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(load).clone()
     }
 
+    /// The POPs of one host share a name or an address.
+    pub fn has_several_hosts(&self) -> bool {
+        let hosts =
+            self.learned.iter().filter_map(|url| Some(Url::parse(url).ok()?.host()?.to_string()));
+        without_repeats(hosts).len() > 1
+    }
+
     /// `learned` has origins like `wss://us.example.com`.
     fn new(config: &Config, learned: Vec<String>) -> Self {
         let mesh = &config.mesh;

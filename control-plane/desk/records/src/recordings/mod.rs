@@ -38,7 +38,7 @@ pub fn register(app: &mut App) {
     personal_data::declare(app, data::Recordings);
     let fix = "check [recordings] in desk.toml, and let desk read and write the place: for a directory, \
                setfacl -Rm u:voxmesh-desk:rwX,d:u:voxmesh-desk:rwX DIR";
-    app.check("recordings", Level::Failure, fix, |desk| Box::pin(check_recordings(desk)));
+    app.check("recordings", Level::Failure, fix, |desk| Box::pin(check(desk)));
 }
 
 #[derive(Serialize, Deserialize)]
@@ -321,7 +321,8 @@ async fn download(cx: Context, Id { id }: Id, _: Empty) -> Result<Download> {
     Ok(Download::new("audio/wav", wav).named(format!("{id}.wav")))
 }
 
-async fn check_recordings(desk: &Desk) -> Result<String> {
+/// Tries to read, write and delete in the store.
+pub async fn check(desk: &Desk) -> Result<String> {
     if desk.config.recordings.is_none() {
         let any: Option<String> =
             desk.store.one("SELECT id FROM recording LIMIT 1", args![]).await?;

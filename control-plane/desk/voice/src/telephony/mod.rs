@@ -10,6 +10,7 @@ mod history;
 mod members;
 mod numbers;
 mod preview;
+mod recording;
 mod references;
 mod schemas;
 mod snapshot;
@@ -32,6 +33,7 @@ pub(crate) fn register(app: &mut App) {
     app.add(Supervised("calendar/"));
     app.periodic("telephony", MINUTE, |desk| Box::pin(follow(desk)));
     schemas::register(app);
+    recording::register(app);
 }
 
 /// Records outside changes, and deletes old drafts.

@@ -1,6 +1,6 @@
 //! The tenant's objects as the control plane had them at one moment, and the changes that replace one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use anyhow::{Result, bail};
@@ -33,6 +33,8 @@ pub(super) struct Snapshot {
     pub centre: Option<Centre>,
     screening: Option<Screening>,
     pub menus: BTreeMap<String, Menu>,
+    /// The recording stores of the menus.
+    pub domains: BTreeSet<String>,
     /// The menus of test calls.
     pub drafts: Vec<DraftName>,
     /// By key, and without their objects.
@@ -90,6 +92,7 @@ impl Snapshot {
             centre: None,
             screening: None,
             menus: BTreeMap::new(),
+            domains: BTreeSet::new(),
             drafts: Vec::new(),
             entries: BTreeMap::new(),
         };
@@ -101,7 +104,10 @@ impl Snapshot {
         match entry.object.take().and_then(|object| object.kind) {
             Some(Stored::App(app)) => match DraftName::parse(&self.tenant, &app.app_id) {
                 Some(draft) => self.drafts.push(draft),
-                None => drop(self.menus.insert(app.app_id, app.menu.unwrap_or_default())),
+                None => {
+                    self.domains.extend(Some(app.domain_id).filter(|id| !id.is_empty()));
+                    self.menus.insert(app.app_id, app.menu.unwrap_or_default());
+                }
             },
             Some(Stored::Object(any)) if entry.key == self.key(Kind::Centre, "") => {
                 self.centre = Some(Centre::decode(&*any.body)?);

@@ -15,6 +15,8 @@ pub(crate) struct State {
     pub(crate) has_objects: bool,
     /// Likewise for the role that lets desk change queues, menus and numbers.
     pub(crate) has_telephony_role: bool,
+    /// Likewise for the recording store.
+    pub(crate) has_recording_store: bool,
     /// Likewise for `admin` in desk.toml, which 0.4.0 did not write.
     pub(crate) has_desk_metrics: bool,
     /// A run has ended, and has printed the login link.

@@ -60,6 +60,11 @@ pub(crate) fn share(dir: &Path, user: u32) -> Result<()> {
     share_tree(&rustix::fs::open(dir, READ, Mode::empty())?, user)
 }
 
+/// Like [`share`], for a directory whose parent a service can write.
+pub(crate) fn share_without_link(dir: &Path, user: u32) -> Result<()> {
+    share_tree(&rustix::fs::open(dir, READ | OFlags::NOFOLLOW, Mode::empty())?, user)
+}
+
 fn share_tree(file: &OwnedFd, user: u32) -> Result<()> {
     let mode = rustix::fs::fstat(file)?.st_mode;
     let is_dir = FileType::from_raw_mode(mode).is_dir();

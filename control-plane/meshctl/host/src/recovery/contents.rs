@@ -61,6 +61,8 @@ impl<'a> Contents<'a> {
         }
         for store in stores {
             match Path::new(store.trim_start_matches("file://")) {
+                // `up` creates it again.
+                dir if dir == layout.default_recordings() && !layout.has_default_recordings() => {}
                 dir if dir.is_dir() => contents.add_other(dir, false),
                 _ if store.starts_with("s3://") => {
                     contents.left_out.push(format!("recordings in {store}"));
@@ -115,6 +117,8 @@ impl<'a> Contents<'a> {
                     let file = |end| format!("{}{end}", database.display()).into();
                     self.excluded.extend::<[PathBuf; 3]>(["", "-wal", "-shm"].map(file));
                 }
+                // An administrator may have turned it on, and desk then downloads it again.
+                self.excluded.push(home.join("model/model.safetensors"));
                 if let Some(model) = config.path("engines.embeddings.path", "") {
                     let weights = model.join("model.safetensors");
                     self.left_out.push(format!("{}: see `desk model fetch`", weights.display()));

@@ -167,7 +167,8 @@ fn check_storage(layout: &Layout) -> Result<()> {
         "desk has a PostgreSQL database already: add instances as `meshctl docs postgresql` describes"
     );
     ensure!(
-        !config.has_recordings_in_directory(),
+        !config.has_recordings_in_directory()
+            && (config.has_recordings() || !layout.has_default_recordings()),
         "the recordings are in a directory, which the other hosts cannot read: first move them to a bucket, as \
          `meshctl docs replicate#recordings` describes"
     );

@@ -15,6 +15,7 @@ pub mod notifications;
 mod objects;
 pub(crate) mod pair;
 mod preflight;
+mod recordings;
 pub(crate) mod report;
 pub mod running;
 mod services;
@@ -159,6 +160,7 @@ impl<'a> Run<'a> {
             if role == Role::Desk && self.host.has_workspace() {
                 self.create_objects(&mesh).await?;
                 self.grant_telephony(&mesh).await?;
+                self.prepare_recordings(&mesh).await;
             }
             if role == Role::Desk {
                 self.move_storage()?;

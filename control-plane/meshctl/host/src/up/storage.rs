@@ -74,6 +74,10 @@ impl DeskConfig {
         self.files.starts_with("s3://")
     }
 
+    pub const fn has_recordings(&self) -> bool {
+        self.recordings.is_some()
+    }
+
     pub fn has_recordings_in_directory(&self) -> bool {
         self.recordings.as_ref().is_some_and(|it| !it.place.starts_with("s3://"))
     }

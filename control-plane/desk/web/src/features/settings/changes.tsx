@@ -33,6 +33,7 @@ function hrefOf(kind: string, name: string) {
   if (kind === "settings" && name === "live") return "/live/rules";
   if (kind === "settings")
     return name === "workforce" ? "/workforce/settings" : `/settings/${name}`;
+  if (kind === "engine") return "/settings/features";
   if (kind === "campaign") return `/campaigns/${name}?edit=1`;
   return KINDS[kind]?.[1] + (kind === "number" ? "" : editHref(kind, name));
 }

@@ -74,6 +74,7 @@ const LATER: [IconName, Message, string][] = [
   ["out", "Start a calling campaign", "/campaigns?new=1"],
   ["chat", "Connect WhatsApp or SMS", "/settings/channels"],
   ["book", "Write articles for agents and the bot", "/knowledge"],
+  ["sliders", "Turn on the bot's model, recording and translation", "/settings/features"],
   ["people", "Import your contacts", "/contacts"],
 ];
 

@@ -5,6 +5,7 @@ import { Page } from "../../platform/page";
 import { Changes } from "./changes";
 import { Channels } from "./channels";
 import { Flows, Integrations, LocalePacks, MarketPacks, SettingsEditor } from "./documents";
+import { Features } from "./features/page";
 import { Health } from "./health";
 import { type Message, t } from "./language";
 import { Rules } from "./rules/page";
@@ -67,6 +68,7 @@ const GROUPS: [Message, Record<string, Section>][] = [
   [
     "System",
     {
+      features: framed("Features", Features),
       integrations: ["Integrations", Integrations],
       security: form("Security", "security"),
       tokens: framed("API tokens", Tokens),

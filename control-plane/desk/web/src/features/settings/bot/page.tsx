@@ -5,6 +5,7 @@ import { can, useQuery } from "../../../platform/api";
 import { Count } from "../../../platform/navigation";
 import { Loaded, Page } from "../../../platform/page";
 import { Editor } from "../editor/editor";
+import { MissingModel } from "../features/model";
 import { t } from "../language";
 import { TestChat } from "./chat";
 import { BotFigures } from "./figures";
@@ -125,6 +126,7 @@ function Tab({ id }: { id: string }) {
     <Page title={t("Bot")} tools={tools}>
       <div class="bot-page">
         <div class="stack">
+          <MissingModel />
           <Loaded query={query}>{content}</Loaded>
         </div>
         <TestChat />

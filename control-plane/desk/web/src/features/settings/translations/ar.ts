@@ -61,6 +61,8 @@ export const catalogue: typeof es = {
     "ترحب القائمة الصوتية بالمتصلين، وتوجههم إلى قائمة انتظار.",
   "A message that means the same begins it too.": "تبدؤه أيضًا أي رسالة بالمعنى نفسه.",
   "A message with one of these begins the flow.": "يبدأ التدفق برسالة تتضمن إحدى هذه الكلمات.",
+  "A mirror of huggingface.co, if the server cannot reach that. Files are verified.":
+    "نسخة من huggingface.co إذا تعذر على الخادم الوصول إليه. يجري التحقق من الملفات.",
   "A new menu, in one language or two, already has your hours and a key for each queue.":
     "تتضمن القائمة الصوتية الجديدة، بلغة أو لغتين، ساعات عملك ومفتاحًا لكل قائمة انتظار.",
   "A reply is overdue": "يتأخر رد",
@@ -71,6 +73,7 @@ export const catalogue: typeof es = {
   "A team is the agents whose skills fit a queue. A confined agent reads only their queues and their own work.":
     "الفريق هو الوكلاء الذين تناسب مهاراتهم قائمة انتظار. يطّلع الوكيل المقيَّد على قوائم انتظاره وعمله فقط.",
   "A wait is too long": "انتظار طويل جدًا",
+  "API key": "مفتاح API",
   "Abandon rate": "معدل الترك",
   "Abandoned after (seconds)": "تُعد متروكة بعد (بالثواني)",
   "Access token": "رمز الوصول",
@@ -113,6 +116,8 @@ export const catalogue: typeof es = {
   "After the conversation, go to": "بعد المحادثة، الانتقال إلى",
   "Agent hours": "ساعات الوكلاء",
   "Agentless: plays a message": "بلا وكلاء: تشغيل رسالة",
+  "Agents and the bot answer in the customer's language. The engine receives the texts.":
+    "يجيب الوكلاء والروبوت بلغة العميل. يتلقى المحرك النصوص.",
   "Agents at the peak": "الوكلاء وقت الذروة",
   "Agents take it from Unassigned": "يستلمها الوكلاء من «غير مسندة»",
   "All conversations": "كل المحادثات",
@@ -127,9 +132,12 @@ export const catalogue: typeof es = {
   Always: "دائمًا",
   "Always enforced": "مفروض دائمًا",
   "Always open": "مفتوح دائمًا",
+  "An administrator can turn it on.": "يمكن لمسؤول تفعيله.",
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "ينتمي الوكيل إلى أول فريق يملك مهارته، بحسب ترتيب الأسماء.",
   "An agent has reported the caller": "أبلغ وكيل عن المتصل",
+  "An empty field keeps the key, unless the address changes.":
+    "الحقل الفارغ يُبقي المفتاح ما لم يتغير العنوان.",
   Announcement: "إعلان",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "رُدّ على البريد من صندوق الوارد نفسه. تلزمك بيانات IMAP وSMTP الخاصة به.",
@@ -205,9 +213,12 @@ export const catalogue: typeof es = {
   "Call again after (minutes)": "الاتصال مجددًا بعد (بالدقائق)",
   "Call no. {0} in 24 hours": "المكالمة رقم {0} خلال 24 ساعة",
   "Call only leads who have consented": "الاتصال بالعملاء المحتملين الموافقين فقط",
+  "Call recording": "تسجيل المكالمات",
   "Call screening": "فرز المكالمات",
   "Call-backs": "معاودة الاتصال",
   "Called {0}": "اتصل بالرقم {0}",
+  "Callers are not told automatically. Say in each menu's greeting that calls are recorded.":
+    "لا يُبلَّغ المتصلون تلقائيًا. اذكر في تحية كل قائمة أن المكالمات تُسجَّل.",
   "Calling hours": "ساعات الاتصال",
   "Calls and messages wait in a queue until an agent is free.":
     "تبقى المكالمات والرسائل في قائمة انتظار حتى يتوفر وكيل.",
@@ -216,6 +227,8 @@ export const catalogue: typeof es = {
   "Calls ring while an agent has a chat": "ترن المكالمات عندما تكون لدى الوكيل دردشة",
   "Calls ring while an agent has an open e-mail":
     "ترن المكالمات عندما يكون لدى الوكيل بريد إلكتروني مفتوح",
+  "Calls to your queues are recorded, encrypted, and kept until their retention ends.":
+    "تُسجَّل المكالمات الواردة إلى قوائم الانتظار وتُشفَّر وتُحفظ حتى نهاية مدة الاحتفاظ.",
   Campaign: "الحملة",
   "Campaigns must offer to stop further calls": "يجب أن تعرض الحملات إيقاف المكالمات اللاحقة",
   "Card for the agent": "بطاقة للوكيل",
@@ -297,6 +310,9 @@ export const catalogue: typeof es = {
   Document: "مستند",
   "Does not say “{0}”": "لا يقول «{0}»",
   "Dragon Boat Festival": "عيد قوارب التنين",
+  Download: "تنزيل",
+  "Download and turn on": "تنزيل وتفعيل",
+  "Downloading: {0} of {1} MB": "جارٍ التنزيل: {0} من {1} ميغابايت",
   During: "أثناء",
   "E-mail address": "عنوان البريد الإلكتروني",
   "E-mail is assigned during a call": "يُسند البريد الإلكتروني أثناء المكالمة",
@@ -313,6 +329,7 @@ export const catalogue: typeof es = {
   "Edit as TOML": "تعديل بصيغة TOML",
   "Edit the tests": "تعديل الاختبارات",
   "Empty flow": "تدفق فارغ",
+  "Empty for LibreTranslate": "فارغ لخدمة LibreTranslate",
   "Empty or 0 is no limit.": "الفراغ أو 0 يعني بلا حد.",
   "Empty rule": "قاعدة فارغة",
   "Empty: 5 for a key, 30 to ring, 120 to record.":
@@ -327,6 +344,7 @@ export const catalogue: typeof es = {
   "Ended at {0}.": "انتهى في {0}.",
   Enforce: "فرض",
   "Enter a whole number, 0 or more.": "أدخل عددًا صحيحًا، 0 أو أكثر.",
+  "Enter an engine": "إدخال محرك",
   "Enter at the provider": "للإدخال لدى المزوّد",
   "Erlang A, with a patience of {0}": "Erlang A، بمدة صبر {0}",
   Events: "الأحداث",
@@ -343,6 +361,7 @@ export const catalogue: typeof es = {
   Factor: "المعامل",
   "Failed tests: {0}": "الاختبارات الفاشلة: {0}",
   "Failures: {0}. The last was at {1}: {2}": "الإخفاقات: {0}. كان آخرها في {1}: {2}",
+  Features: "الميزات",
   Fields: "الحقول",
   "File in the header": "ملف في الترويسة",
   "File types that visitors may send": "أنواع الملفات التي يمكن للزوار إرسالها",
@@ -440,6 +459,8 @@ export const catalogue: typeof es = {
     "تصل إلى صندوق الوارد. المكالمات التجريبية لا تترك رسائل.",
   "It asks the step": "يطرح سؤال الخطوة",
   "It chooses among your texts": "يختار من نصوصك",
+  "It ends in /translate for LibreTranslate, or in /chat/completions for a chat model.":
+    "ينتهي بـ /translate لخدمة LibreTranslate أو بـ /chat/completions لنموذج محادثة.",
   "It hands over": "يحيل إلى وكيل",
   "It has all these labels": "لها كل هذه التصنيفات",
   "It has failed if": "يُعد فاشلًا إذا",
@@ -516,6 +537,7 @@ export const catalogue: typeof es = {
   Members: "الأعضاء",
   Membership: "العضوية",
   "Menu for voicemail and challenges": "قائمة البريد الصوتي واختبارات التحقق",
+  "Menus that record: {0} of {1}": "القوائم التي تسجّل: {0} من {1}",
   Message: "الرسالة",
   "Message for abandoned and agentless calls": "رسالة المكالمات المتروكة والمكالمات بلا وكلاء",
   "Message to the customer (optional)": "رسالة إلى العميل (اختياري)",
@@ -560,6 +582,8 @@ export const catalogue: typeof es = {
   Never: "أبدًا",
   "Never call again": "عدم الاتصال مجددًا",
   "New Year's Day": "رأس السنة الميلادية",
+  "New calls are not recorded. Earlier recordings stay.":
+    "لن تُسجَّل المكالمات الجديدة. تبقى التسجيلات السابقة.",
   "New group of tests": "مجموعة اختبارات جديدة",
   "New menu in one language": "قائمة صوتية جديدة بلغة واحدة",
   "New menu in two languages": "قائمة صوتية جديدة بلغتين",
@@ -607,6 +631,7 @@ export const catalogue: typeof es = {
   "Offer to stop further calls": "عرض إيقاف المكالمات اللاحقة",
   Offered: "الواردة",
   "Offers {0}": "يعرض {0}",
+  On: "مفعّل",
   "On calls (seconds)": "في المكالمات (بالثواني)",
   "On in {0} channels": "القنوات المفعّل فيها: {0}",
   "On in: {0}": "مفعّل في: {0}",
@@ -616,6 +641,8 @@ export const catalogue: typeof es = {
   "Only an administrator can see and publish this.": "لا يمكن رؤية هذا ونشره إلا لمدير النظام.",
   "Only during": "فقط أثناء",
   "Only flows may run it": "لا تنفّذه إلا التدفقات",
+  "Only needed if your operator restricts where data may go.":
+    "مطلوبة فقط إذا قيّد المشغّل وجهة البيانات.",
   "Only on request": "عند الطلب فقط",
   "Only report": "الإبلاغ فقط",
   "Only supervisors read what customers have written": "لا يقرأ ما كتبه العملاء إلا المشرفون",
@@ -682,12 +709,14 @@ export const catalogue: typeof es = {
   Recipients: "المستلمون",
   "Recipients who may no longer read reports: {0}": "مستلمون لم يعد يحق لهم قراءة التقارير: {0}",
   "Record agents' outbound calls": "تسجيل مكالمات الوكلاء الصادرة",
+  "Record calls": "تسجيل المكالمات",
   "Record the calls": "تسجيل المكالمات",
   "Record your voice": "تسجيل صوتك",
   "Recording. Speak now.": "جارٍ التسجيل. تحدث الآن.",
   Redo: "إعادة",
   "Refresh token": "رمز التحديث",
   Refund: "استرداد المبلغ",
+  Region: "المنطقة",
   "Regression tests": "اختبارات الانحدار",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "أزل البيانات الشخصية. محو بيانات العميل لا يشمل هذه النسخة.",
@@ -753,6 +782,7 @@ export const catalogue: typeof es = {
   Satisfaction: "الرضا",
   "Save a test conversation, and the bot must repeat it.":
     "احفظ محادثة تجريبية، وسيكون على البوت تكرارها.",
+  "Save and check": "حفظ وفحص",
   "Save as a draft": "حفظ كمسودة",
   "Save as a test": "حفظ كاختبار",
   "Save my version": "حفظ إصداري",
@@ -761,6 +791,7 @@ export const catalogue: typeof es = {
   "Save report": "حفظ التقرير",
   "Saved reports": "التقارير المحفوظة",
   Say: "قول",
+  "Say in the greeting that calls are recorded.": "اذكر في التحية أن المكالمات تُسجَّل.",
   "Says a phrase": "يقول عبارة",
   "Says “{0}”": "يقول «{0}»",
   Scope: "النطاق",
@@ -778,6 +809,7 @@ export const catalogue: typeof es = {
   "Senders of web forms": "مرسلو استمارات الويب",
   "Sending to {0}": "جارٍ الإرسال إلى {0}",
   "Sent to {0}": "أُرسل إلى {0}",
+  "Server address": "عنوان الخادم",
   "Server that verifies senders": "خادم التحقق من المرسلين",
   "Service account": "حساب الخدمة",
   "Service level (%)": "مستوى الخدمة (%)",
@@ -844,9 +876,14 @@ export const catalogue: typeof es = {
   "The agent must use one phrase of each entry.": "يجب أن يستخدم الوكيل عبارة واحدة من كل بند.",
   "The agents whom you tick answer besides the groups below.":
     "يردّ الوكلاء الذين تحدّدهم إلى جانب المجموعات أدناه.",
+  "The articles are being indexed.": "تجري فهرسة المقالات.",
   "The bot answers first": "يجيب البوت أولًا",
   "The bot instead: {0}": "أما البوت: {0}",
   "The bot offers it when it is unsure.": "يعرضه البوت عندما لا يكون متأكدًا.",
+  "The bot then compares only words.": "عندئذٍ يقارن الروبوت الكلمات فقط.",
+  "The bot's model": "نموذج الروبوت",
+  "The bot's model is missing, so the bot compares only words and misses many questions.":
+    "نموذج الروبوت غير موجود، لذا يقارن الكلمات فقط وتفوته أسئلة كثيرة.",
   "The built-in packs apply": "تُطبَّق الحزم المضمّنة",
   "The caller ID fails STIR/SHAKEN": "معرّف المتصل لا يجتاز STIR/SHAKEN",
   "The caller ID is no valid number": "معرّف المتصل ليس رقمًا صالحًا",
@@ -862,11 +899,16 @@ export const catalogue: typeof es = {
   "The customer reaches the same agent, or keeps the place in the queue. It is a new call, which your carrier bills.":
     "يصل العميل إلى الوكيل نفسه أو يحتفظ بمكانه في قائمة الانتظار. وهي مكالمة جديدة يحتسب مشغّلك تكلفتها.",
   "The customer writes": "يكتب العميل",
+  "The download was interrupted. It continues within a minute.":
+    "انقطع التنزيل. سيُستأنف خلال دقيقة.",
+  "The downloaded file is not the model. Enter another mirror.":
+    "الملف المنزَّل ليس النموذج. أدخل خادمًا بديلًا آخر.",
   "The draft instead: {0}": "أما المسودة: {0}",
   "The drafts answer the imported questions worse.": "إجابات المسودات عن الأسئلة المستوردة أسوأ.",
   "The drafts break nothing. Tests passed: {0} of {1}.":
     "لا تُفسد المسودات شيئًا. الاختبارات المجتازة: {0} من {1}.",
   "The drafts break these tests: {0}": "تُفشل المسودات هذه الاختبارات: {0}",
+  "The engine and its key are removed.": "سيُزال المحرك ومفتاحه.",
   "The file is larger than 32 MB.": "حجم الملف أكبر من 32 ميغابايت.",
   "The first entry that matches a day applies.": "يُطبَّق أول بند يطابق اليوم.",
   "The first whose condition holds is taken.": "يُختار أول فرع يتحقق شرطه.",
@@ -877,10 +919,16 @@ export const catalogue: typeof es = {
     "متوسط المدة التي بقيت فيها المحادثة المُجابة مفتوحة لدى وكيل.",
   "The mean time of talk, hold and wrap-up of an answered call.":
     "متوسط زمن التحدث والتعليق وأعمال الإنهاء للمكالمة المُجابة.",
+  "The model cannot be saved. Ask your operator for 500 MB of disk space.":
+    "يتعذر حفظ النموذج. اطلب من المشغّل 500 ميغابايت من مساحة القرص.",
+  "The model's folder has other files. Ask your operator to delete them.":
+    "يحتوي مجلد النموذج على ملفات أخرى. اطلب من المشغّل حذفها.",
   "The preview appears when the hours are complete.": "تظهر المعاينة عند اكتمال الساعات.",
   "The prompt of {0} may still offer it: “{1}”":
     "قد تظل الرسالة الموجِّهة في {0} تعرض هذا الخيار: «{1}»",
   "The sender is one of": "المرسل أحد هؤلاء",
+  "The server cannot download the model. Enter a mirror, or wait for the next attempt.":
+    "يتعذر على الخادم تنزيل النموذج. أدخل خادمًا بديلًا أو انتظر المحاولة التالية.",
   "The service level through the day, with the target as a dashed line":
     "مستوى الخدمة على مدار اليوم، والهدف خط متقطع",
   "The share of customers to answer in time. An empty field stands for {0}, the goal in Workforce.":
@@ -970,8 +1018,11 @@ export const catalogue: typeof es = {
   Transfers: "التحويلات",
   "Transfers: {0}": "التحويلات: {0}",
   "Translate: {0}": "ترجمة: {0}",
+  Translation: "الترجمة",
   "Trunks that are not screened": "خطوط الربط المستثناة من الفرز",
   "Try it on a test page": "تجربتها في صفحة تجريبية",
+  "Turn off": "إيقاف",
+  "Turn on the bot's model, recording and translation": "فعّل نموذج الروبوت والتسجيل والترجمة",
   Turns: "جولات الحوار",
   "Type, and press Enter": "اكتب ثم اضغط Enter",
   URL: "URL",
@@ -987,6 +1038,7 @@ export const catalogue: typeof es = {
   "Until the case has the status": "حتى تصبح حالة التذكرة",
   "Upload a sound file": "رفع ملف صوتي",
   "Use a connector": "استخدام موصّل",
+  "Use a mirror": "استخدام خادم بديل",
   "Use the default": "استخدام الافتراضي",
   "Use their version": "استخدام إصدارهم",
   Used: "مستخدَمة",
@@ -1048,6 +1100,8 @@ export const catalogue: typeof es = {
   "Whoever can read its sent mail can use these links.":
     "كل من يستطيع قراءة بريده المرسل يمكنه استخدام هذه الروابط.",
   "Whom to call, and when": "بمن تتصل، ومتى",
+  "With it, the bot understands other wordings and languages. It takes 480 MB, and runs on your own server.":
+    "به يفهم الروبوت صياغات ولغات أخرى. يشغل 480 ميغابايت ويعمل على خادمك.",
   "With it, the templates are read from WhatsApp.": "تُقرأ به القوالب من WhatsApp.",
   "Within (seconds)": "خلال (بالثواني)",
   "Without a choice, it is the one for invitations, or else the first by name.":
@@ -1095,7 +1149,7 @@ export const catalogue: typeof es = {
     "يربط مشغّل النظام شركة اتصالات، وتختار أنت القائمة الصوتية لكل رقم.",
   "Your operator has declined emergency calls. Agents must use another phone.":
     "اختار مشغّل النظام عدم توفير مكالمات الطوارئ. يجب على الموظفين استخدام هاتف آخر.",
-  "Your operator must set up a recording store first.": "يجب أن يُعدّ المشغّل مخزنًا للتسجيلات أولًا.",
+  "Your operator has set this in desk.toml.": "ضبط المشغّل هذا في desk.toml.",
   "Your operator routes them to a carrier, which must have your agents' address.":
     "يوجّهها مشغّل النظام إلى شركة اتصالات يجب أن يكون لديها عنوان موظفيك.",
   "Your operator runs this command on the server.": "ينفّذ مشغّل النظام هذا الأمر على الخادم.",

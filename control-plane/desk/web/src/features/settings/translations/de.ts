@@ -64,6 +64,8 @@ export const catalogue: typeof es = {
     "Auch eine gleichbedeutende Nachricht startet ihn.",
   "A message with one of these begins the flow.":
     "Eine Nachricht mit einem dieser Begriffe startet den Flow.",
+  "A mirror of huggingface.co, if the server cannot reach that. Files are verified.":
+    "Ein Spiegel von huggingface.co, falls der Server es nicht erreicht. Die Dateien werden geprüft.",
   "A new menu, in one language or two, already has your hours and a key for each queue.":
     "Ein neues Menü in einer oder zwei Sprachen enthält bereits Ihre Öffnungszeiten und eine Taste pro Warteschlange.",
   "A reply is overdue": "Eine Antwort ist überfällig",
@@ -74,6 +76,7 @@ export const catalogue: typeof es = {
   "A team is the agents whose skills fit a queue. A confined agent reads only their queues and their own work.":
     "Ein Team besteht aus den Agenten, deren Skills zu einer Warteschlange passen. Ein eingeschränkter Agent liest nur seine Warteschlangen und seine eigene Arbeit.",
   "A wait is too long": "Eine Wartezeit ist zu lang",
+  "API key": "API-Schlüssel",
   "Abandon rate": "Abbruchquote",
   "Abandoned after (seconds)": "Abgebrochen nach (Sekunden)",
   "Access token": "Zugriffstoken",
@@ -116,6 +119,8 @@ export const catalogue: typeof es = {
   "After the conversation, go to": "Nach der Konversation weiter zu",
   "Agent hours": "Agentenstunden",
   "Agentless: plays a message": "Ohne Agenten: spielt eine Nachricht ab",
+  "Agents and the bot answer in the customer's language. The engine receives the texts.":
+    "Agenten und Bot antworten in der Sprache des Kunden. Der Dienst erhält die Texte.",
   "Agents at the peak": "Agenten zur Spitzenzeit",
   "Agents take it from Unassigned": "Agenten holen sie aus „Nicht zugewiesen“",
   "All conversations": "Alle Konversationen",
@@ -131,9 +136,12 @@ export const catalogue: typeof es = {
   Always: "Immer",
   "Always enforced": "Immer durchgesetzt",
   "Always open": "Immer geöffnet",
+  "An administrator can turn it on.": "Ein Administrator kann es einschalten.",
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "Ein Agent gehört zum alphabetisch ersten Team, dessen Skill er hat.",
   "An agent has reported the caller": "Ein Agent hat den Anrufer gemeldet",
+  "An empty field keeps the key, unless the address changes.":
+    "Ein leeres Feld behält den Schlüssel, solange die Adresse gleich bleibt.",
   Announcement: "Hinweisansage",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "Beantworten Sie E-Mails im selben Posteingang. Sie benötigen die IMAP- und SMTP-Daten.",
@@ -211,9 +219,12 @@ export const catalogue: typeof es = {
   "Call again after (minutes)": "Erneut anrufen nach (Minuten)",
   "Call no. {0} in 24 hours": "{0}. Anruf in 24 Stunden",
   "Call only leads who have consented": "Nur Leads mit Einwilligung anrufen",
+  "Call recording": "Anrufaufzeichnung",
   "Call screening": "Anruffilter",
   "Call-backs": "Rückrufe",
   "Called {0}": "Hat {0} angerufen",
+  "Callers are not told automatically. Say in each menu's greeting that calls are recorded.":
+    "Anrufer werden nicht automatisch informiert. Sagen Sie in der Begrüßung jedes Menüs, dass Anrufe aufgezeichnet werden.",
   "Calling hours": "Anrufzeiten",
   "Calls and messages wait in a queue until an agent is free.":
     "Anrufe und Nachrichten warten in einer Warteschlange, bis ein Agent frei ist.",
@@ -222,6 +233,8 @@ export const catalogue: typeof es = {
   "Calls ring while an agent has a chat": "Anrufe klingeln, während ein Agent einen Chat hat",
   "Calls ring while an agent has an open e-mail":
     "Anrufe klingeln, während ein Agent eine offene E-Mail hat",
+  "Calls to your queues are recorded, encrypted, and kept until their retention ends.":
+    "Anrufe in Ihre Warteschlangen werden aufgezeichnet, verschlüsselt und bis zum Ende der Frist aufbewahrt.",
   Campaign: "Kampagne",
   "Campaigns must offer to stop further calls":
     "Kampagnen müssen anbieten, weitere Anrufe abzubestellen",
@@ -306,6 +319,9 @@ export const catalogue: typeof es = {
   Document: "Dokument",
   "Does not say “{0}”": "Sagt nicht „{0}“",
   "Dragon Boat Festival": "Drachenbootfest",
+  Download: "Herunterladen",
+  "Download and turn on": "Herunterladen und einschalten",
+  "Downloading: {0} of {1} MB": "Download: {0} von {1} MB",
   During: "Während",
   "E-mail address": "E-Mail-Adresse",
   "E-mail is assigned during a call": "E-Mails werden während eines Anrufs zugewiesen",
@@ -323,6 +339,7 @@ export const catalogue: typeof es = {
   "Edit as TOML": "Als TOML bearbeiten",
   "Edit the tests": "Tests bearbeiten",
   "Empty flow": "Leerer Flow",
+  "Empty for LibreTranslate": "Leer bei LibreTranslate",
   "Empty or 0 is no limit.": "Leer oder 0 bedeutet kein Limit.",
   "Empty rule": "Leere Regel",
   "Empty: 5 for a key, 30 to ring, 120 to record.":
@@ -337,6 +354,7 @@ export const catalogue: typeof es = {
   "Ended at {0}.": "Beendet um {0}.",
   Enforce: "Durchsetzen",
   "Enter a whole number, 0 or more.": "Geben Sie eine ganze Zahl ab 0 ein.",
+  "Enter an engine": "Dienst eintragen",
   "Enter at the provider": "Beim Anbieter eintragen",
   "Erlang A, with a patience of {0}": "Erlang A, mit einer Wartetoleranz von {0}",
   Events: "Ereignisse",
@@ -353,6 +371,7 @@ export const catalogue: typeof es = {
   Factor: "Faktor",
   "Failed tests: {0}": "Fehlgeschlagene Tests: {0}",
   "Failures: {0}. The last was at {1}: {2}": "Fehlschläge: {0}. Zuletzt ({1}): {2}",
+  Features: "Funktionen",
   Fields: "Felder",
   "File in the header": "Datei in der Kopfzeile",
   "File types that visitors may send": "Dateitypen, die Besucher senden dürfen",
@@ -453,6 +472,8 @@ export const catalogue: typeof es = {
     "Sie geht im Posteingang ein. Testanrufe hinterlassen keine.",
   "It asks the step": "Er fragt den Schritt ab",
   "It chooses among your texts": "Er wählt aus Ihren Texten",
+  "It ends in /translate for LibreTranslate, or in /chat/completions for a chat model.":
+    "Sie endet bei LibreTranslate auf /translate, bei einem Chat-Modell auf /chat/completions.",
   "It hands over": "Er übergibt",
   "It has all these labels": "Hat alle diese Labels",
   "It has failed if": "Fehlgeschlagen, wenn",
@@ -534,6 +555,7 @@ export const catalogue: typeof es = {
   Members: "Mitglieder",
   Membership: "Mitgliedschaft",
   "Menu for voicemail and challenges": "Menü für Voicemail und Sicherheitsabfragen",
+  "Menus that record: {0} of {1}": "Menüs mit Aufzeichnung: {0} von {1}",
   Message: "Nachricht",
   "Message for abandoned and agentless calls":
     "Nachricht für abgebrochene Anrufe und Anrufe ohne Agenten",
@@ -580,6 +602,8 @@ export const catalogue: typeof es = {
   Never: "Nie",
   "Never call again": "Nie wieder anrufen",
   "New Year's Day": "Neujahr",
+  "New calls are not recorded. Earlier recordings stay.":
+    "Neue Anrufe werden nicht aufgezeichnet. Frühere Aufzeichnungen bleiben.",
   "New group of tests": "Neue Testgruppe",
   "New menu in one language": "Neues Menü in einer Sprache",
   "New menu in two languages": "Neues Menü in zwei Sprachen",
@@ -630,6 +654,7 @@ export const catalogue: typeof es = {
   "Offer to stop further calls": "Abbestellen weiterer Anrufe anbieten",
   Offered: "Eingegangen",
   "Offers {0}": "Bietet {0} an",
+  On: "An",
   "On calls (seconds)": "Bei Anrufen (Sekunden)",
   "On in {0} channels": "Aktiv in {0} {0, plural, one {Kanal} other {Kanälen}}",
   "On in: {0}": "Aktiv in: {0}",
@@ -640,6 +665,8 @@ export const catalogue: typeof es = {
     "Nur ein Administrator kann dies sehen und veröffentlichen.",
   "Only during": "Nur während",
   "Only flows may run it": "Nur Flows dürfen sie ausführen",
+  "Only needed if your operator restricts where data may go.":
+    "Nur nötig, wenn Ihr Betreiber einschränkt, wohin Daten gehen dürfen.",
   "Only on request": "Nur auf Anforderung",
   "Only report": "Nur melden",
   "Only supervisors read what customers have written":
@@ -708,12 +735,14 @@ export const catalogue: typeof es = {
   "Recipients who may no longer read reports: {0}":
     "Empfänger, die keine Berichte mehr lesen dürfen: {0}",
   "Record agents' outbound calls": "Ausgehende Anrufe der Agenten aufzeichnen",
+  "Record calls": "Anrufe aufzeichnen",
   "Record the calls": "Anrufe aufzeichnen",
   "Record your voice": "Ihre Stimme aufnehmen",
   "Recording. Speak now.": "Aufnahme läuft. Sprechen Sie jetzt.",
   Redo: "Wiederholen",
   "Refresh token": "Refresh-Token",
   Refund: "Erstattung",
+  Region: "Region",
   "Regression tests": "Regressionstests",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "Entfernen Sie personenbezogene Daten. Das Löschen der Kundendaten erfasst diese Kopie nicht.",
@@ -779,6 +808,7 @@ export const catalogue: typeof es = {
   Satisfaction: "Zufriedenheit",
   "Save a test conversation, and the bot must repeat it.":
     "Speichern Sie eine Testkonversation, die der Bot dann wiederholen muss.",
+  "Save and check": "Speichern und prüfen",
   "Save as a draft": "Als Entwurf speichern",
   "Save as a test": "Als Test speichern",
   "Save my version": "Meine Version speichern",
@@ -787,6 +817,8 @@ export const catalogue: typeof es = {
   "Save report": "Bericht speichern",
   "Saved reports": "Gespeicherte Berichte",
   Say: "Sagen",
+  "Say in the greeting that calls are recorded.":
+    "Sagen Sie in der Begrüßung, dass Anrufe aufgezeichnet werden.",
   "Says a phrase": "Sagt eine Formulierung",
   "Says “{0}”": "Sagt „{0}“",
   Scope: "Scope",
@@ -805,6 +837,7 @@ export const catalogue: typeof es = {
   "Senders of web forms": "Absender von Webformularen",
   "Sending to {0}": "Wird an {0} gesendet",
   "Sent to {0}": "Gesendet an {0}",
+  "Server address": "Serveradresse",
   "Server that verifies senders": "Server, der Absender verifiziert",
   "Service account": "Dienstkonto",
   "Service level (%)": "Servicelevel (%)",
@@ -872,9 +905,14 @@ export const catalogue: typeof es = {
     "Der Agent muss aus jedem Eintrag eine Formulierung verwenden.",
   "The agents whom you tick answer besides the groups below.":
     "Die angehakten Agenten antworten zusätzlich zu den Gruppen unten.",
+  "The articles are being indexed.": "Die Artikel werden indexiert.",
   "The bot answers first": "Der Bot antwortet zuerst",
   "The bot instead: {0}": "Der Bot stattdessen: {0}",
   "The bot offers it when it is unsure.": "Der Bot bietet dies an, wenn er unsicher ist.",
+  "The bot then compares only words.": "Der Bot vergleicht dann nur Wörter.",
+  "The bot's model": "Modell des Bots",
+  "The bot's model is missing, so the bot compares only words and misses many questions.":
+    "Das Modell des Bots fehlt. Er vergleicht daher nur Wörter und versteht viele Fragen nicht.",
   "The built-in packs apply": "Es gelten die integrierten Pakete",
   "The caller ID fails STIR/SHAKEN": "Die Anruferkennung besteht STIR/SHAKEN nicht",
   "The caller ID is no valid number": "Die Anruferkennung ist keine gültige Nummer",
@@ -890,12 +928,17 @@ export const catalogue: typeof es = {
   "The customer reaches the same agent, or keeps the place in the queue. It is a new call, which your carrier bills.":
     "Der Kunde erreicht denselben Agenten oder behält seinen Platz in der Warteschlange. Es ist ein neuer Anruf, den Ihr Carrier berechnet.",
   "The customer writes": "Der Kunde schreibt",
+  "The download was interrupted. It continues within a minute.":
+    "Der Download wurde unterbrochen. Er geht binnen einer Minute weiter.",
+  "The downloaded file is not the model. Enter another mirror.":
+    "Die geladene Datei ist nicht das Modell. Geben Sie einen anderen Spiegelserver an.",
   "The draft instead: {0}": "Der Entwurf stattdessen: {0}",
   "The drafts answer the imported questions worse.":
     "Die Entwürfe beantworten die importierten Fragen schlechter.",
   "The drafts break nothing. Tests passed: {0} of {1}.":
     "Die Entwürfe verursachen keine Fehler. Bestandene Tests: {0} von {1}.",
   "The drafts break these tests: {0}": "Durch die Entwürfe schlagen diese Tests fehl: {0}",
+  "The engine and its key are removed.": "Der Dienst und sein Schlüssel werden entfernt.",
   "The file is larger than 32 MB.": "Die Datei ist größer als 32 MB.",
   "The first entry that matches a day applies.":
     "Es gilt der erste Eintrag, der auf einen Tag zutrifft.",
@@ -907,11 +950,17 @@ export const catalogue: typeof es = {
     "Die mittlere Zeit, die eine beantwortete Konversation bei einem Agenten offen war.",
   "The mean time of talk, hold and wrap-up of an answered call.":
     "Die mittlere Gesprächs-, Halte- und Nachbearbeitungszeit eines angenommenen Anrufs.",
+  "The model cannot be saved. Ask your operator for 500 MB of disk space.":
+    "Das Modell lässt sich nicht speichern. Bitten Sie Ihren Betreiber um 500 MB Speicherplatz.",
+  "The model's folder has other files. Ask your operator to delete them.":
+    "Im Ordner des Modells liegen andere Dateien. Bitten Sie Ihren Betreiber, sie zu löschen.",
   "The preview appears when the hours are complete.":
     "Die Vorschau erscheint, sobald die Zeiten vollständig sind.",
   "The prompt of {0} may still offer it: “{1}”":
     "Die Ansage von {0} bietet ihn vielleicht noch an: „{1}“",
   "The sender is one of": "Der Absender ist einer von",
+  "The server cannot download the model. Enter a mirror, or wait for the next attempt.":
+    "Der Server kann das Modell nicht herunterladen. Geben Sie einen Spiegelserver an, oder warten Sie auf den nächsten Versuch.",
   "The service level through the day, with the target as a dashed line":
     "Das Servicelevel im Tagesverlauf, mit dem Ziel als gestrichelter Linie",
   "The share of customers to answer in time. An empty field stands for {0}, the goal in Workforce.":
@@ -1005,8 +1054,12 @@ export const catalogue: typeof es = {
   Transfers: "Transfers",
   "Transfers: {0}": "Transfers: {0}",
   "Translate: {0}": "Übersetzen: {0}",
+  Translation: "Übersetzung",
   "Trunks that are not screened": "Trunks, die nicht gefiltert werden",
   "Try it on a test page": "Auf einer Testseite ausprobieren",
+  "Turn off": "Ausschalten",
+  "Turn on the bot's model, recording and translation":
+    "Modell des Bots, Aufzeichnung und Übersetzung einschalten",
   Turns: "Dialogschritte",
   "Type, and press Enter": "Eingeben und Enter drücken",
   URL: "URL",
@@ -1022,6 +1075,7 @@ export const catalogue: typeof es = {
   "Until the case has the status": "Bis der Fall diesen Status hat",
   "Upload a sound file": "Audiodatei hochladen",
   "Use a connector": "Konnektor verwenden",
+  "Use a mirror": "Spiegelserver verwenden",
   "Use the default": "Standard verwenden",
   "Use their version": "Andere Version verwenden",
   Used: "Verwendet",
@@ -1083,6 +1137,8 @@ export const catalogue: typeof es = {
   "Whoever can read its sent mail can use these links.":
     "Wer die gesendeten E-Mails des Postfachs lesen kann, kann diese Links verwenden.",
   "Whom to call, and when": "Wer wann angerufen wird",
+  "With it, the bot understands other wordings and languages. It takes 480 MB, and runs on your own server.":
+    "Damit versteht der Bot andere Formulierungen und Sprachen. Es belegt 480 MB und läuft auf Ihrem eigenen Server.",
   "With it, the templates are read from WhatsApp.":
     "Damit werden die Vorlagen von WhatsApp gelesen.",
   "Within (seconds)": "Innerhalb von (Sekunden)",
@@ -1132,8 +1188,7 @@ export const catalogue: typeof es = {
     "Ihr Betreiber bindet einen Carrier an, und Sie wählen für jede Nummer das Menü.",
   "Your operator has declined emergency calls. Agents must use another phone.":
     "Ihr Betreiber hat Notrufe abgelehnt. Agenten müssen ein anderes Telefon nutzen.",
-  "Your operator must set up a recording store first.":
-    "Ihr Betreiber muss zuerst einen Speicher für Aufzeichnungen einrichten.",
+  "Your operator has set this in desk.toml.": "Ihr Betreiber hat dies in desk.toml festgelegt.",
   "Your operator routes them to a carrier, which must have your agents' address.":
     "Ihr Betreiber leitet sie an einen Carrier, dem die Adresse Ihrer Agenten vorliegen muss.",
   "Your operator runs this command on the server.":

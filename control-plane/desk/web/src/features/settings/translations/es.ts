@@ -62,6 +62,8 @@ export const catalogue = {
   "A message that means the same begins it too.":
     "También lo inicia un mensaje con el mismo sentido.",
   "A message with one of these begins the flow.": "Un mensaje con una de ellas inicia el flujo.",
+  "A mirror of huggingface.co, if the server cannot reach that. Files are verified.":
+    "Un espejo de huggingface.co, si el servidor no llega a él. Los archivos se verifican.",
   "A new menu, in one language or two, already has your hours and a key for each queue.":
     "Un menú nuevo, en uno o dos idiomas, ya incluye su horario y una tecla para cada cola.",
   "A reply is overdue": "Vence el plazo de una respuesta",
@@ -72,6 +74,7 @@ export const catalogue = {
   "A team is the agents whose skills fit a queue. A confined agent reads only their queues and their own work.":
     "Un equipo lo forman los agentes cuyas habilidades encajan con una cola. Un agente restringido solo ve sus colas y su propio trabajo.",
   "A wait is too long": "Una espera es demasiado larga",
+  "API key": "Clave de API",
   "Abandon rate": "Tasa de abandono",
   "Abandoned after (seconds)": "Abandonada tras (segundos)",
   "Access token": "Token de acceso",
@@ -114,6 +117,8 @@ export const catalogue = {
   "After the conversation, go to": "Tras la conversación, ir a",
   "Agent hours": "Horas de agente",
   "Agentless: plays a message": "Sin agente: reproduce un mensaje",
+  "Agents and the bot answer in the customer's language. The engine receives the texts.":
+    "Los agentes y el bot responden en el idioma del cliente. El motor recibe los textos.",
   "Agents at the peak": "Agentes en la hora punta",
   "Agents take it from Unassigned": "Los agentes lo toman de Sin asignar",
   "All conversations": "Todas las conversaciones",
@@ -129,9 +134,12 @@ export const catalogue = {
   Always: "Siempre",
   "Always enforced": "Siempre se aplica",
   "Always open": "Siempre abierto",
+  "An administrator can turn it on.": "Un administrador puede activarlo.",
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "Un agente pertenece al primer equipo, por nombre, cuya habilidad tiene.",
   "An agent has reported the caller": "Un agente ha denunciado a quien llama",
+  "An empty field keeps the key, unless the address changes.":
+    "Un campo vacío conserva la clave, salvo que cambie la dirección.",
   Announcement: "Aviso",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "Responda al correo en la misma bandeja. Necesita sus datos de IMAP y SMTP.",
@@ -209,9 +217,12 @@ export const catalogue = {
   "Call again after (minutes)": "Volver a llamar tras (minutos)",
   "Call no. {0} in 24 hours": "Llamada n.º {0} en 24 horas",
   "Call only leads who have consented": "Llamar solo a quienes han dado su consentimiento",
+  "Call recording": "Grabación de llamadas",
   "Call screening": "Filtro de llamadas",
   "Call-backs": "Devoluciones de llamada",
   "Called {0}": "Llamó al {0}",
+  "Callers are not told automatically. Say in each menu's greeting that calls are recorded.":
+    "No se avisa automáticamente a quien llama. Diga en el saludo de cada menú que las llamadas se graban.",
   "Calling hours": "Horario de llamadas",
   "Calls and messages wait in a queue until an agent is free.":
     "Las llamadas y los mensajes esperan en una cola hasta que haya un agente libre.",
@@ -220,6 +231,8 @@ export const catalogue = {
   "Calls ring while an agent has a chat": "Las llamadas suenan mientras un agente tiene un chat",
   "Calls ring while an agent has an open e-mail":
     "Las llamadas suenan mientras un agente tiene un correo abierto",
+  "Calls to your queues are recorded, encrypted, and kept until their retention ends.":
+    "Las llamadas a sus colas se graban, se cifran y se conservan hasta el fin de su plazo.",
   Campaign: "Campaña",
   "Campaigns must offer to stop further calls":
     "Las campañas deben ofrecer no recibir más llamadas",
@@ -304,6 +317,9 @@ export const catalogue = {
   Document: "Documento",
   "Does not say “{0}”": "No dice «{0}»",
   "Dragon Boat Festival": "Fiesta del Bote del Dragón",
+  Download: "Descargar",
+  "Download and turn on": "Descargar y activar",
+  "Downloading: {0} of {1} MB": "Descargando: {0} de {1} MB",
   During: "Durante",
   "E-mail address": "Dirección de correo",
   "E-mail is assigned during a call": "Se asigna correo durante una llamada",
@@ -321,6 +337,7 @@ export const catalogue = {
   "Edit as TOML": "Editar como TOML",
   "Edit the tests": "Editar las pruebas",
   "Empty flow": "Flujo vacío",
+  "Empty for LibreTranslate": "Vacío para LibreTranslate",
   "Empty or 0 is no limit.": "Vacío o 0 es sin límite.",
   "Empty rule": "Regla vacía",
   "Empty: 5 for a key, 30 to ring, 120 to record.":
@@ -335,6 +352,7 @@ export const catalogue = {
   "Ended at {0}.": "Terminó a las {0}.",
   Enforce: "Aplicar",
   "Enter a whole number, 0 or more.": "Escriba un número entero, 0 o mayor.",
+  "Enter an engine": "Indicar un motor",
   "Enter at the provider": "Para introducir en el proveedor",
   "Erlang A, with a patience of {0}": "Erlang A, con una paciencia de {0}",
   Events: "Eventos",
@@ -352,6 +370,7 @@ export const catalogue = {
   Factor: "Factor",
   "Failed tests: {0}": "Pruebas fallidas: {0}",
   "Failures: {0}. The last was at {1}: {2}": "Fallos: {0}. El último ({1}): {2}",
+  Features: "Funciones",
   Fields: "Campos",
   "File in the header": "Archivo en la cabecera",
   "File types that visitors may send": "Tipos de archivo que pueden enviar los visitantes",
@@ -451,6 +470,8 @@ export const catalogue = {
     "Llega a la bandeja de entrada. Las llamadas de prueba no dejan ninguno.",
   "It asks the step": "Pregunta el paso",
   "It chooses among your texts": "Elige entre sus textos",
+  "It ends in /translate for LibreTranslate, or in /chat/completions for a chat model.":
+    "Termina en /translate para LibreTranslate, o en /chat/completions para un modelo de chat.",
   "It hands over": "Pasa a una persona",
   "It has all these labels": "Tiene todas estas etiquetas",
   "It has failed if": "Ha fallado si",
@@ -531,6 +552,7 @@ export const catalogue = {
   Members: "Miembros",
   Membership: "Membresía",
   "Menu for voicemail and challenges": "Menú para el buzón de voz y las verificaciones",
+  "Menus that record: {0} of {1}": "Menús que graban: {0} de {1}",
   Message: "Mensaje",
   "Message for abandoned and agentless calls": "Mensaje para llamadas abandonadas y sin agente",
   "Message to the customer (optional)": "Mensaje para el cliente (opcional)",
@@ -577,6 +599,8 @@ export const catalogue = {
   Never: "Nunca",
   "Never call again": "No volver a llamar",
   "New Year's Day": "Año Nuevo",
+  "New calls are not recorded. Earlier recordings stay.":
+    "Las llamadas nuevas no se graban. Las grabaciones anteriores se conservan.",
   "New group of tests": "Nuevo grupo de pruebas",
   "New menu in one language": "Menú nuevo en un idioma",
   "New menu in two languages": "Menú nuevo en dos idiomas",
@@ -626,6 +650,7 @@ export const catalogue = {
   "Offer to stop further calls": "Ofrecer no recibir más llamadas",
   Offered: "Recibidas",
   "Offers {0}": "Ofrece {0}",
+  On: "Activado",
   "On calls (seconds)": "En llamadas (segundos)",
   "On in {0} channels": "Activo en {0} canales",
   "On in: {0}": "Activo en: {0}",
@@ -636,6 +661,8 @@ export const catalogue = {
     "Solo un administrador puede verlo y publicarlo.",
   "Only during": "Solo durante",
   "Only flows may run it": "Solo pueden ejecutarla los flujos",
+  "Only needed if your operator restricts where data may go.":
+    "Solo es necesaria si su operador limita adónde pueden ir los datos.",
   "Only on request": "Solo a petición",
   "Only report": "Solo informar",
   "Only supervisors read what customers have written":
@@ -705,12 +732,14 @@ export const catalogue = {
   "Recipients who may no longer read reports: {0}":
     "Destinatarios que ya no pueden leer informes: {0}",
   "Record agents' outbound calls": "Grabar las llamadas salientes de los agentes",
+  "Record calls": "Grabar llamadas",
   "Record the calls": "Grabar las llamadas",
   "Record your voice": "Grabar su voz",
   "Recording. Speak now.": "Grabando. Hable ahora.",
   Redo: "Rehacer",
   "Refresh token": "Token de actualización",
   Refund: "Reembolso",
+  Region: "Región",
   "Regression tests": "Pruebas de regresión",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "Quite los datos personales. Borrar al cliente no afecta a esta copia.",
@@ -776,6 +805,7 @@ export const catalogue = {
   Satisfaction: "Satisfacción",
   "Save a test conversation, and the bot must repeat it.":
     "Guarde una conversación de prueba y el bot tendrá que repetirla.",
+  "Save and check": "Guardar y comprobar",
   "Save as a draft": "Guardar como borrador",
   "Save as a test": "Guardar como prueba",
   "Save my version": "Guardar mi versión",
@@ -784,6 +814,7 @@ export const catalogue = {
   "Save report": "Guardar informe",
   "Saved reports": "Informes guardados",
   Say: "Decir",
+  "Say in the greeting that calls are recorded.": "Diga en el saludo que las llamadas se graban.",
   "Says a phrase": "Dice una frase",
   "Says “{0}”": "Dice «{0}»",
   Scope: "Ámbito",
@@ -803,6 +834,7 @@ export const catalogue = {
   "Senders of web forms": "Remitentes de formularios web",
   "Sending to {0}": "Enviando a {0}",
   "Sent to {0}": "Enviado a {0}",
+  "Server address": "Dirección del servidor",
   "Server that verifies senders": "Servidor que verifica a los remitentes",
   "Service account": "Cuenta de servicio",
   "Service level (%)": "Nivel de servicio (%)",
@@ -869,9 +901,14 @@ export const catalogue = {
   "The agent must use one phrase of each entry.": "El agente debe usar una frase de cada entrada.",
   "The agents whom you tick answer besides the groups below.":
     "Los agentes que marque atienden además de los grupos de abajo.",
+  "The articles are being indexed.": "Se están indexando los artículos.",
   "The bot answers first": "El bot responde primero",
   "The bot instead: {0}": "El bot, en cambio: {0}",
   "The bot offers it when it is unsure.": "El bot lo ofrece cuando no está seguro.",
+  "The bot then compares only words.": "El bot solo comparará palabras.",
+  "The bot's model": "Modelo del bot",
+  "The bot's model is missing, so the bot compares only words and misses many questions.":
+    "Falta el modelo del bot, así que solo compara palabras y no entiende muchas preguntas.",
   "The built-in packs apply": "Se aplican los paquetes incluidos",
   "The caller ID fails STIR/SHAKEN": "El identificador no supera STIR/SHAKEN",
   "The caller ID is no valid number": "El identificador no es un número válido",
@@ -887,12 +924,17 @@ export const catalogue = {
   "The customer reaches the same agent, or keeps the place in the queue. It is a new call, which your carrier bills.":
     "El cliente habla con el mismo agente o conserva su lugar en la cola. Es una llamada nueva, que su operador factura.",
   "The customer writes": "El cliente escribe",
+  "The download was interrupted. It continues within a minute.":
+    "La descarga se interrumpió. Continuará en un minuto.",
+  "The downloaded file is not the model. Enter another mirror.":
+    "El archivo descargado no es el modelo. Indique otro servidor espejo.",
   "The draft instead: {0}": "El borrador, en cambio: {0}",
   "The drafts answer the imported questions worse.":
     "Los borradores responden peor a las preguntas importadas.",
   "The drafts break nothing. Tests passed: {0} of {1}.":
     "Los borradores no rompen nada. Pruebas superadas: {0} de {1}.",
   "The drafts break these tests: {0}": "Los borradores rompen estas pruebas: {0}",
+  "The engine and its key are removed.": "Se eliminan el motor y su clave.",
   "The file is larger than 32 MB.": "El archivo supera los 32 MB.",
   "The first entry that matches a day applies.":
     "Se aplica la primera entrada que coincide con el día.",
@@ -904,11 +946,17 @@ export const catalogue = {
     "Tiempo medio que una conversación respondida estuvo abierta con un agente.",
   "The mean time of talk, hold and wrap-up of an answered call.":
     "Tiempo medio de conversación, retención y cierre de una llamada atendida.",
+  "The model cannot be saved. Ask your operator for 500 MB of disk space.":
+    "No se puede guardar el modelo. Pida a su operador 500 MB de espacio en disco.",
+  "The model's folder has other files. Ask your operator to delete them.":
+    "La carpeta del modelo tiene otros archivos. Pida a su operador que los elimine.",
   "The preview appears when the hours are complete.":
     "La vista previa aparece cuando el horario está completo.",
   "The prompt of {0} may still offer it: “{1}”":
     "Puede que la locución de {0} aún lo ofrezca: «{1}»",
   "The sender is one of": "El remitente es uno de estos",
+  "The server cannot download the model. Enter a mirror, or wait for the next attempt.":
+    "El servidor no puede descargar el modelo. Indique un servidor espejo o espere al próximo intento.",
   "The service level through the day, with the target as a dashed line":
     "El nivel de servicio a lo largo del día, con el objetivo como línea discontinua",
   "The share of customers to answer in time. An empty field stands for {0}, the goal in Workforce.":
@@ -1000,8 +1048,12 @@ export const catalogue = {
   Transfers: "Transferencias",
   "Transfers: {0}": "Transferencias: {0}",
   "Translate: {0}": "Traducir: {0}",
+  Translation: "Traducción",
   "Trunks that are not screened": "Troncales que no se filtran",
   "Try it on a test page": "Pruébelo en una página de prueba",
+  "Turn off": "Desactivar",
+  "Turn on the bot's model, recording and translation":
+    "Active el modelo del bot, la grabación y la traducción",
   Turns: "Turnos",
   "Type, and press Enter": "Escriba y pulse Intro",
   URL: "URL",
@@ -1018,6 +1070,7 @@ export const catalogue = {
   "Until the case has the status": "Hasta que el caso tenga el estado",
   "Upload a sound file": "Subir un archivo de audio",
   "Use a connector": "Usar un conector",
+  "Use a mirror": "Usar un servidor espejo",
   "Use the default": "Usar el valor predeterminado",
   "Use their version": "Usar la otra versión",
   Used: "Usada",
@@ -1080,6 +1133,8 @@ export const catalogue = {
   "Whoever can read its sent mail can use these links.":
     "Quien pueda leer su correo enviado puede usar estos enlaces.",
   "Whom to call, and when": "A quién llamar y cuándo",
+  "With it, the bot understands other wordings and languages. It takes 480 MB, and runs on your own server.":
+    "Con él, el bot entiende otras formulaciones e idiomas. Ocupa 480 MB y se ejecuta en su propio servidor.",
   "With it, the templates are read from WhatsApp.": "Con él, las plantillas se leen de WhatsApp.",
   "Within (seconds)": "En (segundos)",
   "Without a choice, it is the one for invitations, or else the first by name.":
@@ -1128,8 +1183,7 @@ export const catalogue = {
     "Su equipo de sistemas conecta un operador y usted elige el menú de cada número.",
   "Your operator has declined emergency calls. Agents must use another phone.":
     "Su equipo de sistemas ha rechazado las llamadas de emergencia. Los agentes deben usar otro teléfono.",
-  "Your operator must set up a recording store first.":
-    "Su operador debe configurar antes un almacén de grabaciones.",
+  "Your operator has set this in desk.toml.": "Su operador lo ha configurado en desk.toml.",
   "Your operator routes them to a carrier, which must have your agents' address.":
     "Su equipo de sistemas las dirige a un operador, que debe tener la dirección de sus agentes.",
   "Your operator runs this command on the server.":

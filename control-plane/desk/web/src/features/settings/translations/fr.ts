@@ -64,6 +64,8 @@ export const catalogue: typeof es = {
   "A message that means the same begins it too.": "Un message de même sens le déclenche aussi.",
   "A message with one of these begins the flow.":
     "Un message contenant l’un de ces termes déclenche le scénario.",
+  "A mirror of huggingface.co, if the server cannot reach that. Files are verified.":
+    "Un miroir de huggingface.co, si le serveur n’y a pas accès. Les fichiers sont vérifiés.",
   "A new menu, in one language or two, already has your hours and a key for each queue.":
     "Un nouveau menu, en une ou deux langues, contient déjà vos horaires et une touche par file.",
   "A reply is overdue": "Une réponse est en retard",
@@ -74,6 +76,7 @@ export const catalogue: typeof es = {
   "A team is the agents whose skills fit a queue. A confined agent reads only their queues and their own work.":
     "Une équipe regroupe les agents dont les compétences conviennent à une file. Un agent restreint ne voit que ses files et son propre travail.",
   "A wait is too long": "Une attente est trop longue",
+  "API key": "Clé d’API",
   "Abandon rate": "Taux d’abandon",
   "Abandoned after (seconds)": "Abandon après (secondes)",
   "Access token": "Jeton d’accès",
@@ -116,6 +119,8 @@ export const catalogue: typeof es = {
   "After the conversation, go to": "Après la conversation, aller à",
   "Agent hours": "Heures d’agent",
   "Agentless: plays a message": "Sans agent : diffuse un message",
+  "Agents and the bot answer in the customer's language. The engine receives the texts.":
+    "Les agents et le bot répondent dans la langue du client. Le moteur reçoit les textes.",
   "Agents at the peak": "Agents au pic",
   "Agents take it from Unassigned": "Les agents la prennent dans Non attribuées",
   "All conversations": "Toutes les conversations",
@@ -130,9 +135,12 @@ export const catalogue: typeof es = {
   Always: "Toujours",
   "Always enforced": "Toujours appliqué",
   "Always open": "Toujours ouvert",
+  "An administrator can turn it on.": "Un administrateur peut l’activer.",
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "Un agent appartient à la première équipe, par ordre alphabétique, dont il a la compétence.",
   "An agent has reported the caller": "Un agent a signalé l’appelant",
+  "An empty field keeps the key, unless the address changes.":
+    "Un champ vide conserve la clé, sauf si l’adresse change.",
   Announcement: "Annonce",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "Répondez aux e-mails dans la même boîte de réception. Il vous faut les paramètres IMAP et SMTP.",
@@ -210,9 +218,12 @@ export const catalogue: typeof es = {
   "Call again after (minutes)": "Rappeler après (minutes)",
   "Call no. {0} in 24 hours": "Appel nº {0} en 24 heures",
   "Call only leads who have consented": "N’appeler que les prospects ayant consenti",
+  "Call recording": "Enregistrement des appels",
   "Call screening": "Filtrage des appels",
   "Call-backs": "Rappels",
   "Called {0}": "A appelé le {0}",
+  "Callers are not told automatically. Say in each menu's greeting that calls are recorded.":
+    "Les appelants ne sont pas prévenus automatiquement. Dites dans l’accueil de chaque menu que les appels sont enregistrés.",
   "Calling hours": "Horaires d’appel",
   "Calls and messages wait in a queue until an agent is free.":
     "Les appels et les messages attendent dans une file qu’un agent soit libre.",
@@ -221,6 +232,8 @@ export const catalogue: typeof es = {
   "Calls ring while an agent has a chat": "Les appels sonnent quand un agent a un chat",
   "Calls ring while an agent has an open e-mail":
     "Les appels sonnent quand un agent a un e-mail ouvert",
+  "Calls to your queues are recorded, encrypted, and kept until their retention ends.":
+    "Les appels vers vos files sont enregistrés, chiffrés et conservés jusqu’à la fin de leur durée de conservation.",
   Campaign: "Campagne",
   "Campaigns must offer to stop further calls":
     "Les campagnes doivent proposer de ne plus être appelé",
@@ -307,6 +320,9 @@ export const catalogue: typeof es = {
   Document: "Document",
   "Does not say “{0}”": "Ne dit pas « {0} »",
   "Dragon Boat Festival": "Fête des bateaux-dragons",
+  Download: "Télécharger",
+  "Download and turn on": "Télécharger et activer",
+  "Downloading: {0} of {1} MB": "Téléchargement : {0} sur {1} Mo",
   During: "Pendant",
   "E-mail address": "Adresse e-mail",
   "E-mail is assigned during a call": "Les e-mails sont attribués pendant un appel",
@@ -324,6 +340,7 @@ export const catalogue: typeof es = {
   "Edit as TOML": "Modifier en TOML",
   "Edit the tests": "Modifier les tests",
   "Empty flow": "Scénario vide",
+  "Empty for LibreTranslate": "Vide pour LibreTranslate",
   "Empty or 0 is no limit.": "Vide ou 0 : aucune limite.",
   "Empty rule": "Règle vide",
   "Empty: 5 for a key, 30 to ring, 120 to record.":
@@ -338,6 +355,7 @@ export const catalogue: typeof es = {
   "Ended at {0}.": "Terminée à {0}.",
   Enforce: "Appliquer",
   "Enter a whole number, 0 or more.": "Saisissez un nombre entier, 0 ou plus.",
+  "Enter an engine": "Saisir un moteur",
   "Enter at the provider": "À saisir chez le fournisseur",
   "Erlang A, with a patience of {0}": "Erlang A, avec une patience de {0}",
   Events: "Événements",
@@ -355,6 +373,7 @@ export const catalogue: typeof es = {
   Factor: "Facteur",
   "Failed tests: {0}": "Tests en échec : {0}",
   "Failures: {0}. The last was at {1}: {2}": "Échecs : {0}. Le dernier ({1}) : {2}",
+  Features: "Fonctionnalités",
   Fields: "Champs",
   "File in the header": "Fichier dans l’en-tête",
   "File types that visitors may send": "Types de fichiers que les visiteurs peuvent envoyer",
@@ -455,6 +474,8 @@ export const catalogue: typeof es = {
     "Il arrive dans la boîte de réception. Les appels de test n’en laissent pas.",
   "It asks the step": "Il pose la question de l’étape",
   "It chooses among your texts": "Il choisit parmi vos textes",
+  "It ends in /translate for LibreTranslate, or in /chat/completions for a chat model.":
+    "Elle se termine par /translate pour LibreTranslate, ou par /chat/completions pour un modèle de chat.",
   "It hands over": "Il passe la main",
   "It has all these labels": "Elle a toutes ces étiquettes",
   "It has failed if": "Échec si",
@@ -536,6 +557,7 @@ export const catalogue: typeof es = {
   Members: "Membres",
   Membership: "Adhésion",
   "Menu for voicemail and challenges": "Menu pour la messagerie vocale et les vérifications",
+  "Menus that record: {0} of {1}": "Menus qui enregistrent : {0} sur {1}",
   Message: "Message",
   "Message for abandoned and agentless calls": "Message pour les appels abandonnés et sans agent",
   "Message to the customer (optional)": "Message au client (facultatif)",
@@ -582,6 +604,8 @@ export const catalogue: typeof es = {
   Never: "Jamais",
   "Never call again": "Ne plus jamais appeler",
   "New Year's Day": "Jour de l’An",
+  "New calls are not recorded. Earlier recordings stay.":
+    "Les nouveaux appels ne sont pas enregistrés. Les enregistrements antérieurs sont conservés.",
   "New group of tests": "Nouveau groupe de tests",
   "New menu in one language": "Nouveau menu en une langue",
   "New menu in two languages": "Nouveau menu en deux langues",
@@ -631,6 +655,7 @@ export const catalogue: typeof es = {
   "Offer to stop further calls": "Proposer de ne plus être appelé",
   Offered: "Présentés",
   "Offers {0}": "Propose {0}",
+  On: "Activé",
   "On calls (seconds)": "Par téléphone (secondes)",
   "On in {0} channels": "Activé sur {0} {0, plural, one {canal} many {canaux} other {canaux}}",
   "On in: {0}": "Activé sur : {0}",
@@ -641,6 +666,8 @@ export const catalogue: typeof es = {
     "Seul un administrateur peut voir et publier ceci.",
   "Only during": "Seulement pendant",
   "Only flows may run it": "Seuls les scénarios peuvent l’exécuter",
+  "Only needed if your operator restricts where data may go.":
+    "Nécessaire seulement si votre opérateur limite la destination des données.",
   "Only on request": "Sur demande seulement",
   "Only report": "Signaler seulement",
   "Only supervisors read what customers have written":
@@ -710,12 +737,14 @@ export const catalogue: typeof es = {
   "Recipients who may no longer read reports: {0}":
     "Destinataires qui ne peuvent plus lire les rapports : {0}",
   "Record agents' outbound calls": "Enregistrer les appels sortants des agents",
+  "Record calls": "Enregistrer les appels",
   "Record the calls": "Enregistrer les appels",
   "Record your voice": "Enregistrer votre voix",
   "Recording. Speak now.": "Enregistrement en cours. Parlez.",
   Redo: "Rétablir",
   "Refresh token": "Jeton d’actualisation",
   Refund: "Remboursement",
+  Region: "Région",
   "Regression tests": "Tests de régression",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "Retirez les données personnelles. L’effacement du client ne s’applique pas à cette copie.",
@@ -781,6 +810,7 @@ export const catalogue: typeof es = {
   Satisfaction: "Satisfaction",
   "Save a test conversation, and the bot must repeat it.":
     "Enregistrez une conversation de test, et le bot devra la reproduire.",
+  "Save and check": "Enregistrer et vérifier",
   "Save as a draft": "Enregistrer comme brouillon",
   "Save as a test": "Enregistrer comme test",
   "Save my version": "Enregistrer ma version",
@@ -789,6 +819,8 @@ export const catalogue: typeof es = {
   "Save report": "Enregistrer le rapport",
   "Saved reports": "Rapports enregistrés",
   Say: "Dire",
+  "Say in the greeting that calls are recorded.":
+    "Dites dans le message d’accueil que les appels sont enregistrés.",
   "Says a phrase": "Dit une phrase",
   "Says “{0}”": "Dit « {0} »",
   Scope: "Portée",
@@ -807,6 +839,7 @@ export const catalogue: typeof es = {
   "Senders of web forms": "Expéditeurs de formulaires web",
   "Sending to {0}": "Envoi à {0}",
   "Sent to {0}": "Envoyé à {0}",
+  "Server address": "Adresse du serveur",
   "Server that verifies senders": "Serveur qui vérifie les expéditeurs",
   "Service account": "Compte de service",
   "Service level (%)": "Niveau de service (%)",
@@ -876,9 +909,14 @@ export const catalogue: typeof es = {
     "L’agent doit employer une phrase de chaque entrée.",
   "The agents whom you tick answer besides the groups below.":
     "Les agents cochés répondent en plus des groupes ci-dessous.",
+  "The articles are being indexed.": "Les articles sont en cours d’indexation.",
   "The bot answers first": "Le bot répond en premier",
   "The bot instead: {0}": "Le bot, à la place : {0}",
   "The bot offers it when it is unsure.": "Le bot le propose en cas de doute.",
+  "The bot then compares only words.": "Le bot ne comparera plus que les mots.",
+  "The bot's model": "Modèle du bot",
+  "The bot's model is missing, so the bot compares only words and misses many questions.":
+    "Le modèle du bot est absent : il ne compare que les mots et manque de nombreuses questions.",
   "The built-in packs apply": "Les packs intégrés s’appliquent",
   "The caller ID fails STIR/SHAKEN": "Le numéro présenté échoue à STIR/SHAKEN",
   "The caller ID is no valid number": "Le numéro présenté n’est pas valide",
@@ -894,12 +932,17 @@ export const catalogue: typeof es = {
   "The customer reaches the same agent, or keeps the place in the queue. It is a new call, which your carrier bills.":
     "Le client retrouve le même agent ou garde sa place dans la file. C’est un nouvel appel, que votre opérateur facture.",
   "The customer writes": "Le client écrit",
+  "The download was interrupted. It continues within a minute.":
+    "Le téléchargement a été interrompu. Il reprend dans une minute.",
+  "The downloaded file is not the model. Enter another mirror.":
+    "Le fichier téléchargé n’est pas le modèle. Indiquez un autre miroir.",
   "The draft instead: {0}": "Le brouillon, à la place : {0}",
   "The drafts answer the imported questions worse.":
     "Les brouillons répondent moins bien aux questions importées.",
   "The drafts break nothing. Tests passed: {0} of {1}.":
     "Les brouillons ne causent aucune régression. Tests réussis : {0} sur {1}.",
   "The drafts break these tests: {0}": "Les brouillons font échouer ces tests : {0}",
+  "The engine and its key are removed.": "Le moteur et sa clé sont supprimés.",
   "The file is larger than 32 MB.": "Le fichier dépasse 32 Mo.",
   "The first entry that matches a day applies.":
     "La première entrée qui correspond à un jour s’applique.",
@@ -912,11 +955,17 @@ export const catalogue: typeof es = {
     "Durée moyenne pendant laquelle une conversation ayant reçu une réponse est restée ouverte chez un agent.",
   "The mean time of talk, hold and wrap-up of an answered call.":
     "Durée moyenne de communication, de mise en attente et de post-appel d’un appel répondu.",
+  "The model cannot be saved. Ask your operator for 500 MB of disk space.":
+    "Le modèle ne peut pas être enregistré. Demandez à votre opérateur 500 Mo d’espace disque.",
+  "The model's folder has other files. Ask your operator to delete them.":
+    "Le dossier du modèle contient d’autres fichiers. Demandez à votre opérateur de les supprimer.",
   "The preview appears when the hours are complete.":
     "L’aperçu apparaît quand les horaires sont complets.",
   "The prompt of {0} may still offer it: “{1}”":
     "Le guide vocal de {0} la propose peut-être encore : « {1} »",
   "The sender is one of": "L’expéditeur figure parmi",
+  "The server cannot download the model. Enter a mirror, or wait for the next attempt.":
+    "Le serveur ne peut pas télécharger le modèle. Indiquez un miroir ou attendez le prochain essai.",
   "The service level through the day, with the target as a dashed line":
     "Le niveau de service au fil de la journée, avec l’objectif en pointillés",
   "The share of customers to answer in time. An empty field stands for {0}, the goal in Workforce.":
@@ -1010,8 +1059,12 @@ export const catalogue: typeof es = {
   Transfers: "Transferts",
   "Transfers: {0}": "Transferts : {0}",
   "Translate: {0}": "Traduire : {0}",
+  Translation: "Traduction",
   "Trunks that are not screened": "Trunks non filtrés",
   "Try it on a test page": "Essayer sur une page de test",
+  "Turn off": "Désactiver",
+  "Turn on the bot's model, recording and translation":
+    "Activez le modèle du bot, l’enregistrement et la traduction",
   Turns: "Échanges",
   "Type, and press Enter": "Saisissez, puis appuyez sur Entrée",
   URL: "URL",
@@ -1028,6 +1081,7 @@ export const catalogue: typeof es = {
   "Until the case has the status": "Jusqu’à ce que le dossier ait le statut",
   "Upload a sound file": "Charger un fichier son",
   "Use a connector": "Utiliser un connecteur",
+  "Use a mirror": "Utiliser un miroir",
   "Use the default": "Utiliser la valeur par défaut",
   "Use their version": "Utiliser l’autre version",
   Used: "Utilisé",
@@ -1090,6 +1144,8 @@ export const catalogue: typeof es = {
   "Whoever can read its sent mail can use these links.":
     "Quiconque peut lire ses e-mails envoyés peut utiliser ces liens.",
   "Whom to call, and when": "Qui appeler, et quand",
+  "With it, the bot understands other wordings and languages. It takes 480 MB, and runs on your own server.":
+    "Grâce à lui, le bot comprend d’autres formulations et langues. Il occupe 480 Mo et fonctionne sur votre propre serveur.",
   "With it, the templates are read from WhatsApp.": "Permet de lire les modèles depuis WhatsApp.",
   "Within (seconds)": "En moins de (secondes)",
   "Without a choice, it is the one for invitations, or else the first by name.":
@@ -1138,8 +1194,7 @@ export const catalogue: typeof es = {
     "Votre exploitant raccorde un opérateur, et vous choisissez le menu de chaque numéro.",
   "Your operator has declined emergency calls. Agents must use another phone.":
     "Votre exploitant a refusé les appels d’urgence. Les agents doivent utiliser un autre téléphone.",
-  "Your operator must set up a recording store first.":
-    "Votre exploitant doit d'abord configurer un stockage des enregistrements.",
+  "Your operator has set this in desk.toml.": "Votre opérateur l’a défini dans desk.toml.",
   "Your operator routes them to a carrier, which must have your agents' address.":
     "Votre exploitant les achemine vers un opérateur, qui doit connaître l’adresse de vos agents.",
   "Your operator runs this command on the server.":

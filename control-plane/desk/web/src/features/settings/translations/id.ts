@@ -61,6 +61,8 @@ export const catalogue: typeof es = {
     "Menu menyapa penelepon dan mengarahkannya ke antrean.",
   "A message that means the same begins it too.": "Pesan yang bermakna sama juga memulainya.",
   "A message with one of these begins the flow.": "Pesan yang memuat salah satunya memulai alur.",
+  "A mirror of huggingface.co, if the server cannot reach that. Files are verified.":
+    "Mirror huggingface.co, jika server tidak dapat menjangkaunya. Berkas akan diverifikasi.",
   "A new menu, in one language or two, already has your hours and a key for each queue.":
     "Menu baru, dalam satu atau dua bahasa, sudah memuat jam operasional Anda dan tombol untuk tiap antrean.",
   "A reply is overdue": "Balasan lewat tenggat",
@@ -71,6 +73,7 @@ export const catalogue: typeof es = {
   "A team is the agents whose skills fit a queue. A confined agent reads only their queues and their own work.":
     "Tim adalah agen yang keahliannya cocok dengan suatu antrean. Agen yang dibatasi hanya membaca antrean dan pekerjaannya sendiri.",
   "A wait is too long": "Waktu tunggu terlalu lama",
+  "API key": "Kunci API",
   "Abandon rate": "Rasio ditinggalkan",
   "Abandoned after (seconds)": "Ditinggalkan setelah (detik)",
   "Access token": "Token akses",
@@ -113,6 +116,8 @@ export const catalogue: typeof es = {
   "After the conversation, go to": "Setelah percakapan, lanjut ke",
   "Agent hours": "Jam kerja agen",
   "Agentless: plays a message": "Tanpa agen: memutar pesan",
+  "Agents and the bot answer in the customer's language. The engine receives the texts.":
+    "Agen dan bot menjawab dalam bahasa pelanggan. Mesin menerima teksnya.",
   "Agents at the peak": "Agen saat puncak",
   "Agents take it from Unassigned": "Agen mengambilnya dari Belum ditugaskan",
   "All conversations": "Semua percakapan",
@@ -127,9 +132,12 @@ export const catalogue: typeof es = {
   Always: "Selalu",
   "Always enforced": "Selalu diberlakukan",
   "Always open": "Selalu buka",
+  "An administrator can turn it on.": "Administrator dapat mengaktifkannya.",
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "Agen masuk ke tim pertama, menurut urutan nama, yang keahliannya ia miliki.",
   "An agent has reported the caller": "Penelepon pernah dilaporkan agen",
+  "An empty field keeps the key, unless the address changes.":
+    "Kolom kosong mempertahankan kunci, kecuali alamatnya berubah.",
   Announcement: "Pengumuman",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "Balas email di kotak masuk yang sama. Anda memerlukan detail IMAP dan SMTP-nya.",
@@ -207,9 +215,12 @@ export const catalogue: typeof es = {
   "Call again after (minutes)": "Panggil lagi setelah (menit)",
   "Call no. {0} in 24 hours": "Panggilan ke-{0} dalam 24 jam",
   "Call only leads who have consented": "Hanya panggil prospek yang sudah setuju",
+  "Call recording": "Perekaman panggilan",
   "Call screening": "Penyaringan panggilan",
   "Call-backs": "Panggilan balik",
   "Called {0}": "Menelepon {0}",
+  "Callers are not told automatically. Say in each menu's greeting that calls are recorded.":
+    "Penelepon tidak diberi tahu secara otomatis. Sebutkan dalam salam setiap menu bahwa panggilan direkam.",
   "Calling hours": "Jam menelepon",
   "Calls and messages wait in a queue until an agent is free.":
     "Panggilan dan pesan menunggu di antrean sampai ada agen yang tersedia.",
@@ -218,6 +229,8 @@ export const catalogue: typeof es = {
   "Calls ring while an agent has a chat": "Panggilan berdering saat agen menangani chat",
   "Calls ring while an agent has an open e-mail":
     "Panggilan berdering saat agen memiliki email terbuka",
+  "Calls to your queues are recorded, encrypted, and kept until their retention ends.":
+    "Panggilan ke antrean Anda direkam, dienkripsi, dan disimpan hingga masa simpannya berakhir.",
   Campaign: "Kampanye",
   "Campaigns must offer to stop further calls": "Kampanye wajib menawarkan opsi berhenti ditelepon",
   "Card for the agent": "Kartu untuk agen",
@@ -301,6 +314,9 @@ export const catalogue: typeof es = {
   Document: "Dokumen",
   "Does not say “{0}”": "Tidak mengatakan “{0}”",
   "Dragon Boat Festival": "Festival Perahu Naga",
+  Download: "Unduh",
+  "Download and turn on": "Unduh dan aktifkan",
+  "Downloading: {0} of {1} MB": "Mengunduh: {0} dari {1} MB",
   During: "Selama",
   "E-mail address": "Alamat email",
   "E-mail is assigned during a call": "Email ditetapkan selama panggilan",
@@ -318,6 +334,7 @@ export const catalogue: typeof es = {
   "Edit as TOML": "Edit sebagai TOML",
   "Edit the tests": "Edit pengujian",
   "Empty flow": "Alur kosong",
+  "Empty for LibreTranslate": "Kosongkan untuk LibreTranslate",
   "Empty or 0 is no limit.": "Kosong atau 0 berarti tanpa batas.",
   "Empty rule": "Aturan kosong",
   "Empty: 5 for a key, 30 to ring, 120 to record.":
@@ -332,6 +349,7 @@ export const catalogue: typeof es = {
   "Ended at {0}.": "Berakhir pukul {0}.",
   Enforce: "Berlakukan",
   "Enter a whole number, 0 or more.": "Masukkan bilangan bulat, 0 atau lebih.",
+  "Enter an engine": "Masukkan mesin",
   "Enter at the provider": "Masukkan di penyedia",
   "Erlang A, with a patience of {0}": "Erlang A, dengan toleransi tunggu {0}",
   Events: "Peristiwa",
@@ -348,6 +366,7 @@ export const catalogue: typeof es = {
   Factor: "Faktor",
   "Failed tests: {0}": "Pengujian gagal: {0}",
   "Failures: {0}. The last was at {1}: {2}": "Kegagalan: {0}. Terakhir pada {1}: {2}",
+  Features: "Fitur",
   Fields: "Bidang",
   "File in the header": "File di header",
   "File types that visitors may send": "Tipe file yang boleh dikirim pengunjung",
@@ -447,6 +466,8 @@ export const catalogue: typeof es = {
     "Ini masuk ke kotak masuk. Panggilan uji tidak meninggalkannya.",
   "It asks the step": "Bot menanyakan langkah",
   "It chooses among your texts": "Memilih dari teks Anda",
+  "It ends in /translate for LibreTranslate, or in /chat/completions for a chat model.":
+    "Berakhiran /translate untuk LibreTranslate, atau /chat/completions untuk model chat.",
   "It hands over": "Bot menyerahkan ke agen",
   "It has all these labels": "Memiliki semua label ini",
   "It has failed if": "Dianggap gagal jika",
@@ -526,6 +547,7 @@ export const catalogue: typeof es = {
   Members: "Anggota",
   Membership: "Keanggotaan",
   "Menu for voicemail and challenges": "Menu untuk pesan suara dan verifikasi",
+  "Menus that record: {0} of {1}": "Menu yang merekam: {0} dari {1}",
   Message: "Pesan",
   "Message for abandoned and agentless calls":
     "Pesan untuk panggilan yang ditinggalkan dan tanpa agen",
@@ -571,6 +593,8 @@ export const catalogue: typeof es = {
   Never: "Tidak pernah",
   "Never call again": "Jangan pernah telepon lagi",
   "New Year's Day": "Tahun Baru",
+  "New calls are not recorded. Earlier recordings stay.":
+    "Panggilan baru tidak direkam. Rekaman sebelumnya tetap ada.",
   "New group of tests": "Grup pengujian baru",
   "New menu in one language": "Menu baru dalam satu bahasa",
   "New menu in two languages": "Menu baru dalam dua bahasa",
@@ -620,6 +644,7 @@ export const catalogue: typeof es = {
   "Offer to stop further calls": "Tawarkan opsi berhenti ditelepon",
   Offered: "Ditawarkan",
   "Offers {0}": "Menawarkan {0}",
+  On: "Aktif",
   "On calls (seconds)": "Dalam panggilan (detik)",
   "On in {0} channels": "Aktif di {0} saluran",
   "On in: {0}": "Aktif di: {0}",
@@ -630,6 +655,8 @@ export const catalogue: typeof es = {
     "Hanya administrator yang dapat melihat dan menerbitkan ini.",
   "Only during": "Hanya selama",
   "Only flows may run it": "Hanya alur yang boleh menjalankannya",
+  "Only needed if your operator restricts where data may go.":
+    "Hanya perlu jika operator Anda membatasi tujuan data.",
   "Only on request": "Hanya saat diminta",
   "Only report": "Laporkan saja",
   "Only supervisors read what customers have written":
@@ -699,12 +726,14 @@ export const catalogue: typeof es = {
   "Recipients who may no longer read reports: {0}":
     "Penerima yang tidak lagi boleh membaca laporan: {0}",
   "Record agents' outbound calls": "Rekam panggilan keluar agen",
+  "Record calls": "Rekam panggilan",
   "Record the calls": "Rekam panggilan",
   "Record your voice": "Rekam suara Anda",
   "Recording. Speak now.": "Merekam. Silakan bicara.",
   Redo: "Ulangi",
   "Refresh token": "Token refresh",
   Refund: "Pengembalian dana",
+  Region: "Wilayah",
   "Regression tests": "Pengujian regresi",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "Hapus data pribadi. Penghapusan permanen pelanggan tidak menjangkau salinan ini.",
@@ -770,6 +799,7 @@ export const catalogue: typeof es = {
   Satisfaction: "Kepuasan",
   "Save a test conversation, and the bot must repeat it.":
     "Simpan percakapan uji, dan bot harus dapat mengulanginya.",
+  "Save and check": "Simpan dan periksa",
   "Save as a draft": "Simpan sebagai draf",
   "Save as a test": "Simpan sebagai pengujian",
   "Save my version": "Simpan versi saya",
@@ -778,6 +808,8 @@ export const catalogue: typeof es = {
   "Save report": "Simpan laporan",
   "Saved reports": "Laporan tersimpan",
   Say: "Katakan",
+  "Say in the greeting that calls are recorded.":
+    "Sebutkan dalam salam pembuka bahwa panggilan direkam.",
   "Says a phrase": "Mengatakan frasa",
   "Says “{0}”": "Mengatakan “{0}”",
   Scope: "Cakupan",
@@ -796,6 +828,7 @@ export const catalogue: typeof es = {
   "Senders of web forms": "Pengirim formulir web",
   "Sending to {0}": "Mengirim ke {0}",
   "Sent to {0}": "Terkirim ke {0}",
+  "Server address": "Alamat server",
   "Server that verifies senders": "Server yang memverifikasi pengirim",
   "Service account": "Akun layanan",
   "Service level (%)": "Tingkat layanan (%)",
@@ -862,9 +895,14 @@ export const catalogue: typeof es = {
   "The agent must use one phrase of each entry.": "Agen harus memakai satu frasa dari tiap entri.",
   "The agents whom you tick answer besides the groups below.":
     "Agen yang Anda centang ikut menjawab selain grup di bawah.",
+  "The articles are being indexed.": "Artikel sedang diindeks.",
   "The bot answers first": "Bot menjawab lebih dahulu",
   "The bot instead: {0}": "Bot justru: {0}",
   "The bot offers it when it is unsure.": "Bot menawarkannya saat ragu.",
+  "The bot then compares only words.": "Bot kemudian hanya membandingkan kata.",
+  "The bot's model": "Model bot",
+  "The bot's model is missing, so the bot compares only words and misses many questions.":
+    "Model bot belum ada, jadi bot hanya membandingkan kata dan melewatkan banyak pertanyaan.",
   "The built-in packs apply": "Paket bawaan berlaku",
   "The caller ID fails STIR/SHAKEN": "ID penelepon gagal STIR/SHAKEN",
   "The caller ID is no valid number": "ID penelepon bukan nomor yang valid",
@@ -880,12 +918,17 @@ export const catalogue: typeof es = {
   "The customer reaches the same agent, or keeps the place in the queue. It is a new call, which your carrier bills.":
     "Pelanggan terhubung ke agen yang sama atau tetap pada posisinya di antrean. Ini panggilan baru yang ditagih operator Anda.",
   "The customer writes": "Pelanggan menulis",
+  "The download was interrupted. It continues within a minute.":
+    "Unduhan terputus. Akan dilanjutkan dalam satu menit.",
+  "The downloaded file is not the model. Enter another mirror.":
+    "Berkas yang diunduh bukan modelnya. Masukkan mirror lain.",
   "The draft instead: {0}": "Draf justru: {0}",
   "The drafts answer the imported questions worse.":
     "Draf menjawab pertanyaan yang diimpor dengan lebih buruk.",
   "The drafts break nothing. Tests passed: {0} of {1}.":
     "Draf tidak merusak apa pun. Pengujian lulus: {0} dari {1}.",
   "The drafts break these tests: {0}": "Draf menggagalkan pengujian berikut: {0}",
+  "The engine and its key are removed.": "Mesin dan kuncinya akan dihapus.",
   "The file is larger than 32 MB.": "File lebih besar dari 32 MB.",
   "The first entry that matches a day applies.":
     "Entri pertama yang cocok dengan suatu hari berlaku.",
@@ -897,10 +940,16 @@ export const catalogue: typeof es = {
     "Rata-rata lamanya percakapan terjawab terbuka pada agen.",
   "The mean time of talk, hold and wrap-up of an answered call.":
     "Rata-rata waktu bicara, tahan, dan wrap-up pada panggilan terjawab.",
+  "The model cannot be saved. Ask your operator for 500 MB of disk space.":
+    "Model tidak dapat disimpan. Minta ruang disk 500 MB kepada operator Anda.",
+  "The model's folder has other files. Ask your operator to delete them.":
+    "Folder model berisi berkas lain. Minta operator Anda menghapusnya.",
   "The preview appears when the hours are complete.": "Pratinjau muncul setelah jamnya lengkap.",
   "The prompt of {0} may still offer it: “{1}”":
     "Pesan pemandu {0} mungkin masih menawarkannya: “{1}”",
   "The sender is one of": "Pengirim adalah salah satu dari",
+  "The server cannot download the model. Enter a mirror, or wait for the next attempt.":
+    "Server tidak dapat mengunduh model. Masukkan mirror, atau tunggu percobaan berikutnya.",
   "The service level through the day, with the target as a dashed line":
     "Tingkat layanan sepanjang hari, dengan target sebagai garis putus-putus",
   "The share of customers to answer in time. An empty field stands for {0}, the goal in Workforce.":
@@ -992,8 +1041,12 @@ export const catalogue: typeof es = {
   Transfers: "Transfer",
   "Transfers: {0}": "Transfer: {0}",
   "Translate: {0}": "Terjemahkan: {0}",
+  Translation: "Terjemahan",
   "Trunks that are not screened": "Trunk yang tidak disaring",
   "Try it on a test page": "Coba di halaman uji",
+  "Turn off": "Nonaktifkan",
+  "Turn on the bot's model, recording and translation":
+    "Aktifkan model bot, perekaman, dan terjemahan",
   Turns: "Giliran",
   "Type, and press Enter": "Ketik, lalu tekan Enter",
   URL: "URL",
@@ -1009,6 +1062,7 @@ export const catalogue: typeof es = {
   "Until the case has the status": "Sampai kasus berstatus",
   "Upload a sound file": "Unggah file suara",
   "Use a connector": "Gunakan konektor",
+  "Use a mirror": "Gunakan mirror",
   "Use the default": "Gunakan bawaan",
   "Use their version": "Gunakan versi mereka",
   Used: "Dipakai",
@@ -1070,6 +1124,8 @@ export const catalogue: typeof es = {
   "Whoever can read its sent mail can use these links.":
     "Siapa pun yang dapat membaca email terkirimnya dapat memakai tautan ini.",
   "Whom to call, and when": "Siapa yang ditelepon, dan kapan",
+  "With it, the bot understands other wordings and languages. It takes 480 MB, and runs on your own server.":
+    "Dengannya, bot memahami susunan kata dan bahasa lain. Ukurannya 480 MB dan berjalan di server Anda sendiri.",
   "With it, the templates are read from WhatsApp.": "Dengan ini, templat dibaca dari WhatsApp.",
   "Within (seconds)": "Dalam (detik)",
   "Without a choice, it is the one for invitations, or else the first by name.":
@@ -1118,8 +1174,7 @@ export const catalogue: typeof es = {
     "Pengelola sistem Anda menyambungkan operator telepon, dan Anda memilih menu untuk tiap nomor.",
   "Your operator has declined emergency calls. Agents must use another phone.":
     "Pengelola sistem Anda menolak panggilan darurat. Agen harus menggunakan telepon lain.",
-  "Your operator must set up a recording store first.":
-    "Operator Anda harus menyiapkan penyimpanan rekaman terlebih dahulu.",
+  "Your operator has set this in desk.toml.": "Operator Anda telah mengaturnya di desk.toml.",
   "Your operator routes them to a carrier, which must have your agents' address.":
     "Pengelola sistem Anda merutekannya ke operator telepon, yang harus memiliki alamat agen Anda.",
   "Your operator runs this command on the server.":

@@ -63,6 +63,8 @@ export const catalogue: typeof es = {
     "メニューは発信者にあいさつし、キューへ案内します。",
   "A message that means the same begins it too.": "同じ意味のメッセージでも開始します。",
   "A message with one of these begins the flow.": "いずれかを含むメッセージでフローを開始します。",
+  "A mirror of huggingface.co, if the server cannot reach that. Files are verified.":
+    "サーバーが huggingface.co に接続できない場合のミラーです。ファイルは検証されます。",
   "A new menu, in one language or two, already has your hours and a key for each queue.":
     "新しいメニュー（1言語または2言語）には、営業時間と各キューのキーがあらかじめ設定されます。",
   "A reply is overdue": "返信が期限を過ぎた",
@@ -73,6 +75,7 @@ export const catalogue: typeof es = {
   "A team is the agents whose skills fit a queue. A confined agent reads only their queues and their own work.":
     "チームとは、キューに合うスキルを持つエージェントのことです。閲覧制限のあるエージェントは、自分のキューと自分の対応のみ閲覧できます。",
   "A wait is too long": "待ち時間が長すぎます",
+  "API key": "APIキー",
   "Abandon rate": "放棄率",
   "Abandoned after (seconds)": "放棄とみなす時間（秒）",
   "Access token": "アクセストークン",
@@ -115,6 +118,8 @@ export const catalogue: typeof es = {
   "After the conversation, go to": "会話後の移動先",
   "Agent hours": "エージェント時間",
   "Agentless: plays a message": "エージェントレス：メッセージを再生",
+  "Agents and the bot answer in the customer's language. The engine receives the texts.":
+    "担当者とボットがお客様の言語で回答します。テキストはエンジンに送信されます。",
   "Agents at the peak": "ピーク時のエージェント数",
   "Agents take it from Unassigned": "エージェントが「未割り当て」から取る",
   "All conversations": "すべての会話",
@@ -129,9 +134,12 @@ export const catalogue: typeof es = {
   Always: "常時",
   "Always enforced": "常に適用",
   "Always open": "常時受付",
+  "An administrator can turn it on.": "管理者がオンにできます。",
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "エージェントは、スキルが一致するチームのうち、名前順で最初のチームに所属します。",
   "An agent has reported the caller": "エージェントが発信者を報告した",
+  "An empty field keeps the key, unless the address changes.":
+    "空欄の場合、アドレスを変えない限りキーは保持されます。",
   Announcement: "アナウンス",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "メールにも同じ受信トレイで対応できます。IMAPとSMTPの情報が必要です。",
@@ -207,9 +215,12 @@ export const catalogue: typeof es = {
   "Call again after (minutes)": "再発信までの時間（分）",
   "Call no. {0} in 24 hours": "24時間で{0}回目の電話",
   "Call only leads who have consented": "同意済みのリードにのみ発信",
+  "Call recording": "通話録音",
   "Call screening": "着信スクリーニング",
   "Call-backs": "コールバック",
   "Called {0}": "{0}への着信",
+  "Callers are not told automatically. Say in each menu's greeting that calls are recorded.":
+    "発信者には自動で通知されません。各メニューの挨拶で録音することを伝えてください。",
   "Calling hours": "発信時間帯",
   "Calls and messages wait in a queue until an agent is free.":
     "通話とメッセージは、エージェントが空くまでキューで待機します。",
@@ -217,6 +228,8 @@ export const catalogue: typeof es = {
     "エージェント、コールバック、キャンペーンの発信のうち、顧客が応答した通話です。",
   "Calls ring while an agent has a chat": "チャット対応中も着信する",
   "Calls ring while an agent has an open e-mail": "未対応のメールがあっても着信する",
+  "Calls to your queues are recorded, encrypted, and kept until their retention ends.":
+    "キューへの通話を録音して暗号化し、保存期間が終わるまで保管します。",
   Campaign: "キャンペーン",
   "Campaigns must offer to stop further calls": "キャンペーンで架電停止の案内を必須にする",
   "Card for the agent": "エージェント向けカード",
@@ -298,6 +311,9 @@ export const catalogue: typeof es = {
   Document: "文書",
   "Does not say “{0}”": "「{0}」と言わない",
   "Dragon Boat Festival": "端午節",
+  Download: "ダウンロード",
+  "Download and turn on": "ダウンロードしてオンにする",
+  "Downloading: {0} of {1} MB": "ダウンロード中: {0} / {1} MB",
   During: "対応中のチャネル",
   "E-mail address": "メールアドレス",
   "E-mail is assigned during a call": "通話中もメールを割り当てる",
@@ -315,6 +331,7 @@ export const catalogue: typeof es = {
   "Edit as TOML": "TOMLで編集",
   "Edit the tests": "テストを編集",
   "Empty flow": "空のフロー",
+  "Empty for LibreTranslate": "LibreTranslate の場合は空欄",
   "Empty or 0 is no limit.": "空欄または0は無制限です。",
   "Empty rule": "空のルール",
   "Empty: 5 for a key, 30 to ring, 120 to record.":
@@ -329,6 +346,7 @@ export const catalogue: typeof es = {
   "Ended at {0}.": "{0}に解消しました。",
   Enforce: "適用",
   "Enter a whole number, 0 or more.": "0以上の整数を入力してください。",
+  "Enter an engine": "エンジンを入力",
   "Enter at the provider": "プロバイダー側で入力",
   "Erlang A, with a patience of {0}": "アーランA（許容待ち時間{0}）",
   Events: "イベント",
@@ -345,6 +363,7 @@ export const catalogue: typeof es = {
   Factor: "係数",
   "Failed tests: {0}": "不合格のテスト：{0}",
   "Failures: {0}. The last was at {1}: {2}": "失敗：{0}件。直近は{1}：{2}",
+  Features: "機能",
   Fields: "フィールド",
   "File in the header": "ヘッダーのファイル",
   "File types that visitors may send": "訪問者が送信できるファイル形式",
@@ -442,6 +461,8 @@ export const catalogue: typeof es = {
     "受信トレイに届きます。テスト通話では残りません。",
   "It asks the step": "次のステップの質問をする",
   "It chooses among your texts": "登録済みのテキストから選ぶ",
+  "It ends in /translate for LibreTranslate, or in /chat/completions for a chat model.":
+    "LibreTranslate は /translate、チャットモデルは /chat/completions で終わります。",
   "It hands over": "有人に引き継ぐこと",
   "It has all these labels": "次のラベルがすべて付いている",
   "It has failed if": "失敗とみなす条件",
@@ -519,6 +540,7 @@ export const catalogue: typeof es = {
   Members: "メンバー",
   Membership: "会員",
   "Menu for voicemail and challenges": "ボイスメールと発信者確認用のメニュー",
+  "Menus that record: {0} of {1}": "録音するメニュー: {0} / {1}",
   Message: "メッセージ",
   "Message for abandoned and agentless calls": "放棄呼とエージェントレス通話のメッセージ",
   "Message to the customer (optional)": "顧客へのメッセージ（任意）",
@@ -563,6 +585,8 @@ export const catalogue: typeof es = {
   Never: "しない",
   "Never call again": "今後発信しない",
   "New Year's Day": "元日",
+  "New calls are not recorded. Earlier recordings stay.":
+    "新しい通話は録音されません。これまでの録音は残ります。",
   "New group of tests": "新規テストグループ",
   "New menu in one language": "新規メニュー（1言語）",
   "New menu in two languages": "新規メニュー（2言語）",
@@ -612,6 +636,7 @@ export const catalogue: typeof es = {
   "Offer to stop further calls": "架電停止を案内する",
   Offered: "着信数",
   "Offers {0}": "{0}を提案",
+  On: "オン",
   "On calls (seconds)": "通話（秒）",
   "On in {0} channels": "{0}件のチャネルでオン",
   "On in: {0}": "オン：{0}",
@@ -621,6 +646,8 @@ export const catalogue: typeof es = {
   "Only an administrator can see and publish this.": "管理者のみが閲覧・公開できます。",
   "Only during": "適用時間帯",
   "Only flows may run it": "フローからのみ実行可能",
+  "Only needed if your operator restricts where data may go.":
+    "運用担当者がデータの送信先を制限している場合のみ必要です。",
   "Only on request": "手動のみ",
   "Only report": "報告のみ",
   "Only supervisors read what customers have written":
@@ -688,12 +715,14 @@ export const catalogue: typeof es = {
   Recipients: "宛先",
   "Recipients who may no longer read reports: {0}": "レポートの閲覧権限がなくなった宛先：{0}",
   "Record agents' outbound calls": "エージェントの発信を録音",
+  "Record calls": "通話を録音する",
   "Record the calls": "通話を録音",
   "Record your voice": "自分の声を録音",
   "Recording. Speak now.": "録音中です。お話しください。",
   Redo: "やり直す",
   "Refresh token": "リフレッシュトークン",
   Refund: "返金",
+  Region: "リージョン",
   "Regression tests": "回帰テスト",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "個人データは取り除いてください。顧客を消去しても、このコピーは消去されません。",
@@ -759,6 +788,7 @@ export const catalogue: typeof es = {
   Satisfaction: "満足度",
   "Save a test conversation, and the bot must repeat it.":
     "テスト会話を保存すると、ボットが同じ応答をするか確認できます。",
+  "Save and check": "保存して確認",
   "Save as a draft": "下書きとして保存",
   "Save as a test": "テストとして保存",
   "Save my version": "自分のバージョンを保存",
@@ -767,6 +797,7 @@ export const catalogue: typeof es = {
   "Save report": "レポートを保存",
   "Saved reports": "保存したレポート",
   Say: "伝える",
+  "Say in the greeting that calls are recorded.": "通話を録音することを挨拶で伝えてください。",
   "Says a phrase": "フレーズを言う",
   "Says “{0}”": "「{0}」と言う",
   Scope: "スコープ",
@@ -785,6 +816,7 @@ export const catalogue: typeof es = {
   "Senders of web forms": "Webフォームの送信元",
   "Sending to {0}": "{0}に送信中",
   "Sent to {0}": "{0}に送信済み",
+  "Server address": "サーバーのアドレス",
   "Server that verifies senders": "送信者を検証するサーバー",
   "Service account": "サービスアカウント",
   "Service level (%)": "サービスレベル（%）",
@@ -853,9 +885,14 @@ export const catalogue: typeof es = {
     "エージェントは、各項目のフレーズを1つずつ使う必要があります。",
   "The agents whom you tick answer besides the groups below.":
     "選んだエージェントは、下のグループに加えて応答します。",
+  "The articles are being indexed.": "記事のインデックスを作成しています。",
   "The bot answers first": "ボットが最初に応答する",
   "The bot instead: {0}": "実際のボットの動作：{0}",
   "The bot offers it when it is unsure.": "ボットが確信を持てないときに提案します。",
+  "The bot then compares only words.": "ボットは単語だけを比較するようになります。",
+  "The bot's model": "ボットのモデル",
+  "The bot's model is missing, so the bot compares only words and misses many questions.":
+    "ボットのモデルがないため、単語だけを比較しており、多くの質問を理解できません。",
   "The built-in packs apply": "組み込みのパックが適用されます",
   "The caller ID fails STIR/SHAKEN": "発信者番号がSTIR/SHAKENの検証に失敗した",
   "The caller ID is no valid number": "発信者番号が有効な番号ではない",
@@ -871,12 +908,17 @@ export const catalogue: typeof es = {
   "The customer reaches the same agent, or keeps the place in the queue. It is a new call, which your carrier bills.":
     "お客様は同じエージェントにつながるか、キューの順番を維持します。新しい通話のため、通信事業者の料金がかかります。",
   "The customer writes": "顧客のメッセージ",
+  "The download was interrupted. It continues within a minute.":
+    "ダウンロードが中断されました。1分以内に再開します。",
+  "The downloaded file is not the model. Enter another mirror.":
+    "ダウンロードしたファイルはモデルではありません。別のミラーを入力してください。",
   "The draft instead: {0}": "下書きでの動作：{0}",
   "The drafts answer the imported questions worse.":
     "下書きでは、インポート済みの質問への回答精度が下がります。",
   "The drafts break nothing. Tests passed: {0} of {1}.":
     "下書きによる問題はありません。合格したテスト：{1}件中{0}件。",
   "The drafts break these tests: {0}": "下書きにより不合格になるテスト：{0}",
+  "The engine and its key are removed.": "エンジンとそのキーを削除します。",
   "The file is larger than 32 MB.": "ファイルが32 MBを超えています。",
   "The first entry that matches a day applies.": "その日に一致する最初の項目が適用されます。",
   "The first whose condition holds is taken.": "条件を満たす最初のものが選ばれます。",
@@ -886,11 +928,17 @@ export const catalogue: typeof es = {
     "応答した会話をエージェントがオープンのまま担当していた平均時間です。",
   "The mean time of talk, hold and wrap-up of an answered call.":
     "応答した通話の、会話、保留、後処理を合わせた平均時間です。",
+  "The model cannot be saved. Ask your operator for 500 MB of disk space.":
+    "モデルを保存できません。運用担当者に500 MBの空き容量を依頼してください。",
+  "The model's folder has other files. Ask your operator to delete them.":
+    "モデルのフォルダーに別のファイルがあります。運用担当者に削除を依頼してください。",
   "The preview appears when the hours are complete.":
     "時間をすべて入力するとプレビューが表示されます。",
   "The prompt of {0} may still offer it: “{1}”":
     "{0} のガイダンスでまだ案内している可能性があります：「{1}」",
   "The sender is one of": "送信者が次のいずれか",
+  "The server cannot download the model. Enter a mirror, or wait for the next attempt.":
+    "サーバーがモデルをダウンロードできません。ミラーを入力するか、次の試行をお待ちください。",
   "The service level through the day, with the target as a dashed line":
     "1日のサービスレベルの推移（破線は目標）",
   "The share of customers to answer in time. An empty field stands for {0}, the goal in Workforce.":
@@ -981,8 +1029,11 @@ export const catalogue: typeof es = {
   Transfers: "転送数",
   "Transfers: {0}": "転送数：{0}",
   "Translate: {0}": "要翻訳：{0}",
+  Translation: "翻訳",
   "Trunks that are not screened": "スクリーニング対象外のトランク",
   "Try it on a test page": "テストページで試す",
+  "Turn off": "オフにする",
+  "Turn on the bot's model, recording and translation": "ボットのモデル、録音、翻訳をオンにする",
   Turns: "ターン",
   "Type, and press Enter": "入力してEnterキーを押してください",
   URL: "URL",
@@ -998,6 +1049,7 @@ export const catalogue: typeof es = {
   "Until the case has the status": "ケースが次のステータスになるまで",
   "Upload a sound file": "音声ファイルをアップロード",
   "Use a connector": "コネクターを使用",
+  "Use a mirror": "ミラーを使う",
   "Use the default": "既定値を使用",
   "Use their version": "相手のバージョンを使用",
   Used: "使用",
@@ -1059,6 +1111,8 @@ export const catalogue: typeof es = {
   "Whoever can read its sent mail can use these links.":
     "このメールボックスの送信済みメールを読める人は、これらのリンクを使用できます。",
   "Whom to call, and when": "発信先と発信時間",
+  "With it, the bot understands other wordings and languages. It takes 480 MB, and runs on your own server.":
+    "ボットが別の言い回しや言語を理解できるようになります。容量は480 MBで、自社のサーバーで動作します。",
   "With it, the templates are read from WhatsApp.":
     "指定すると、WhatsAppからテンプレートを読み込みます。",
   "Within (seconds)": "目標時間（秒）",
@@ -1106,8 +1160,7 @@ export const catalogue: typeof es = {
     "運用担当者が通信事業者を接続した後、番号ごとにメニューを選択します。",
   "Your operator has declined emergency calls. Agents must use another phone.":
     "運用担当者は緊急通報を提供しないことを選択しました。エージェントは別の電話を使う必要があります。",
-  "Your operator must set up a recording store first.":
-    "先に運用担当者が録音の保存先を設定する必要があります。",
+  "Your operator has set this in desk.toml.": "運用担当者が desk.toml で設定しています。",
   "Your operator routes them to a carrier, which must have your agents' address.":
     "運用担当者が通信事業者へのルートを設定します。通信事業者にはエージェントの住所の登録が必要です。",
   "Your operator runs this command on the server.":

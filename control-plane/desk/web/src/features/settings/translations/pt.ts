@@ -64,6 +64,8 @@ export const catalogue: typeof es = {
     "Uma mensagem com o mesmo sentido também o inicia.",
   "A message with one of these begins the flow.":
     "Uma mensagem com um destes itens inicia o fluxo.",
+  "A mirror of huggingface.co, if the server cannot reach that. Files are verified.":
+    "Um espelho de huggingface.co, se o servidor não o alcançar. Os arquivos são verificados.",
   "A new menu, in one language or two, already has your hours and a key for each queue.":
     "Um novo menu, em um ou dois idiomas, já vem com seu horário e uma tecla para cada fila.",
   "A reply is overdue": "Uma resposta está em atraso",
@@ -74,6 +76,7 @@ export const catalogue: typeof es = {
   "A team is the agents whose skills fit a queue. A confined agent reads only their queues and their own work.":
     "Uma equipe reúne os agentes com habilidades compatíveis com uma fila. Um agente restrito vê apenas as próprias filas e o próprio trabalho.",
   "A wait is too long": "Uma espera está longa demais",
+  "API key": "Chave de API",
   "Abandon rate": "Taxa de abandono",
   "Abandoned after (seconds)": "Abandonada após (segundos)",
   "Access token": "Token de acesso",
@@ -116,6 +119,8 @@ export const catalogue: typeof es = {
   "After the conversation, go to": "Após a conversa, ir para",
   "Agent hours": "Horas de agente",
   "Agentless: plays a message": "Sem agente: reproduz uma mensagem",
+  "Agents and the bot answer in the customer's language. The engine receives the texts.":
+    "Os agentes e o bot respondem no idioma do cliente. O mecanismo recebe os textos.",
   "Agents at the peak": "Agentes no pico",
   "Agents take it from Unassigned": "Os agentes a pegam em Não atribuídas",
   "All conversations": "Todas as conversas",
@@ -131,9 +136,12 @@ export const catalogue: typeof es = {
   Always: "Sempre",
   "Always enforced": "Sempre aplicado",
   "Always open": "Sempre aberto",
+  "An administrator can turn it on.": "Um administrador pode ativá-lo.",
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "O agente pertence à primeira equipe, por ordem de nome, cuja habilidade ele tenha.",
   "An agent has reported the caller": "Um agente denunciou o chamador",
+  "An empty field keeps the key, unless the address changes.":
+    "Um campo vazio mantém a chave, a menos que o endereço mude.",
   Announcement: "Aviso",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "Responda a e-mails na mesma caixa de entrada. Você precisa dos dados de IMAP e SMTP.",
@@ -210,9 +218,12 @@ export const catalogue: typeof es = {
   "Call again after (minutes)": "Ligar novamente após (minutos)",
   "Call no. {0} in 24 hours": "{0}ª chamada em 24 horas",
   "Call only leads who have consented": "Ligar apenas para leads que consentiram",
+  "Call recording": "Gravação de chamadas",
   "Call screening": "Triagem de chamadas",
   "Call-backs": "Retornos de chamada",
   "Called {0}": "Ligou para {0}",
+  "Callers are not told automatically. Say in each menu's greeting that calls are recorded.":
+    "Quem liga não é avisado automaticamente. Diga na saudação de cada menu que as chamadas são gravadas.",
   "Calling hours": "Horário de ligações",
   "Calls and messages wait in a queue until an agent is free.":
     "Chamadas e mensagens aguardam em uma fila até um agente ficar livre.",
@@ -221,6 +232,8 @@ export const catalogue: typeof es = {
   "Calls ring while an agent has a chat": "As chamadas tocam enquanto um agente tem um chat",
   "Calls ring while an agent has an open e-mail":
     "As chamadas tocam enquanto um agente tem um e-mail aberto",
+  "Calls to your queues are recorded, encrypted, and kept until their retention ends.":
+    "As chamadas para suas filas são gravadas, criptografadas e mantidas até o fim da retenção.",
   Campaign: "Campanha",
   "Campaigns must offer to stop further calls":
     "As campanhas devem oferecer a opção de não receber mais chamadas",
@@ -307,6 +320,9 @@ export const catalogue: typeof es = {
   Document: "Documento",
   "Does not say “{0}”": "Não diz “{0}”",
   "Dragon Boat Festival": "Festival do Barco-Dragão",
+  Download: "Baixar",
+  "Download and turn on": "Baixar e ativar",
+  "Downloading: {0} of {1} MB": "Baixando: {0} de {1} MB",
   During: "Durante",
   "E-mail address": "Endereço de e-mail",
   "E-mail is assigned during a call": "E-mails são atribuídos durante uma chamada",
@@ -324,6 +340,7 @@ export const catalogue: typeof es = {
   "Edit as TOML": "Editar como TOML",
   "Edit the tests": "Editar testes",
   "Empty flow": "Fluxo vazio",
+  "Empty for LibreTranslate": "Vazio para o LibreTranslate",
   "Empty or 0 is no limit.": "Vazio ou 0: sem limite.",
   "Empty rule": "Regra vazia",
   "Empty: 5 for a key, 30 to ring, 120 to record.":
@@ -338,6 +355,7 @@ export const catalogue: typeof es = {
   "Ended at {0}.": "Terminou às {0}.",
   Enforce: "Aplicar",
   "Enter a whole number, 0 or more.": "Digite um número inteiro, 0 ou maior.",
+  "Enter an engine": "Informar um mecanismo",
   "Enter at the provider": "Informar no provedor",
   "Erlang A, with a patience of {0}": "Erlang A, com paciência de {0}",
   Events: "Eventos",
@@ -355,6 +373,7 @@ export const catalogue: typeof es = {
   Factor: "Fator",
   "Failed tests: {0}": "Testes com falha: {0}",
   "Failures: {0}. The last was at {1}: {2}": "Falhas: {0}. Última ({1}): {2}",
+  Features: "Recursos",
   Fields: "Campos",
   "File in the header": "Arquivo no cabeçalho",
   "File types that visitors may send": "Tipos de arquivo que os visitantes podem enviar",
@@ -454,6 +473,8 @@ export const catalogue: typeof es = {
     "Chega à caixa de entrada. Chamadas de teste não deixam mensagem.",
   "It asks the step": "Faz a pergunta da etapa",
   "It chooses among your texts": "Escolhe entre os seus textos",
+  "It ends in /translate for LibreTranslate, or in /chat/completions for a chat model.":
+    "Termina em /translate para o LibreTranslate, ou em /chat/completions para um modelo de chat.",
   "It hands over": "Faz o transbordo",
   "It has all these labels": "Tem todas estas etiquetas",
   "It has failed if": "Considerar falha se",
@@ -535,6 +556,7 @@ export const catalogue: typeof es = {
   Members: "Membros",
   Membership: "Associação",
   "Menu for voicemail and challenges": "Menu para caixa postal e desafios",
+  "Menus that record: {0} of {1}": "Menus que gravam: {0} de {1}",
   Message: "Mensagem",
   "Message for abandoned and agentless calls": "Mensagem para chamadas abandonadas e sem agente",
   "Message to the customer (optional)": "Mensagem ao cliente (opcional)",
@@ -581,6 +603,8 @@ export const catalogue: typeof es = {
   Never: "Nunca",
   "Never call again": "Nunca mais ligar",
   "New Year's Day": "Ano-Novo",
+  "New calls are not recorded. Earlier recordings stay.":
+    "Novas chamadas não são gravadas. As gravações anteriores permanecem.",
   "New group of tests": "Novo grupo de testes",
   "New menu in one language": "Novo menu em um idioma",
   "New menu in two languages": "Novo menu em dois idiomas",
@@ -629,6 +653,7 @@ export const catalogue: typeof es = {
   "Offer to stop further calls": "Oferecer a opção de não receber mais chamadas",
   Offered: "Recebidas",
   "Offers {0}": "Oferece {0}",
+  On: "Ativado",
   "On calls (seconds)": "Em chamadas (segundos)",
   "On in {0} channels": "Ligado em {0} {0, plural, one {canal} many {canais} other {canais}}",
   "On in: {0}": "Ligado em: {0}",
@@ -639,6 +664,8 @@ export const catalogue: typeof es = {
     "Só um administrador pode ver e publicar isto.",
   "Only during": "Somente durante",
   "Only flows may run it": "Somente fluxos podem executá-la",
+  "Only needed if your operator restricts where data may go.":
+    "Só é necessária se o seu operador limitar para onde os dados podem ir.",
   "Only on request": "Só quando solicitado",
   "Only report": "Somente relatar",
   "Only supervisors read what customers have written":
@@ -708,12 +735,14 @@ export const catalogue: typeof es = {
   "Recipients who may no longer read reports: {0}":
     "Destinatários que não podem mais ler relatórios: {0}",
   "Record agents' outbound calls": "Gravar chamadas de saída dos agentes",
+  "Record calls": "Gravar chamadas",
   "Record the calls": "Gravar as chamadas",
   "Record your voice": "Gravar sua voz",
   "Recording. Speak now.": "Gravando. Fale agora.",
   Redo: "Refazer",
   "Refresh token": "Token de atualização",
   Refund: "Reembolso",
+  Region: "Região",
   "Regression tests": "Testes de regressão",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "Remova os dados pessoais. A eliminação dos dados do cliente não alcança esta cópia.",
@@ -779,6 +808,7 @@ export const catalogue: typeof es = {
   Satisfaction: "Satisfação",
   "Save a test conversation, and the bot must repeat it.":
     "Salve uma conversa de teste, e o bot terá de repeti-la.",
+  "Save and check": "Salvar e verificar",
   "Save as a draft": "Salvar como rascunho",
   "Save as a test": "Salvar como teste",
   "Save my version": "Salvar minha versão",
@@ -787,6 +817,7 @@ export const catalogue: typeof es = {
   "Save report": "Salvar relatório",
   "Saved reports": "Relatórios salvos",
   Say: "Dizer",
+  "Say in the greeting that calls are recorded.": "Diga na saudação que as chamadas são gravadas.",
   "Says a phrase": "Diz uma frase",
   "Says “{0}”": "Diz “{0}”",
   Scope: "Escopo",
@@ -805,6 +836,7 @@ export const catalogue: typeof es = {
   "Senders of web forms": "Remetentes de formulários web",
   "Sending to {0}": "Enviando para {0}",
   "Sent to {0}": "Enviado para {0}",
+  "Server address": "Endereço do servidor",
   "Server that verifies senders": "Servidor que verifica os remetentes",
   "Service account": "Conta de serviço",
   "Service level (%)": "Nível de serviço (%)",
@@ -871,9 +903,14 @@ export const catalogue: typeof es = {
   "The agent must use one phrase of each entry.": "O agente deve usar uma frase de cada item.",
   "The agents whom you tick answer besides the groups below.":
     "Os agentes marcados atendem além dos grupos abaixo.",
+  "The articles are being indexed.": "Os artigos estão sendo indexados.",
   "The bot answers first": "O bot responde primeiro",
   "The bot instead: {0}": "Em vez disso, o bot: {0}",
   "The bot offers it when it is unsure.": "O bot o oferece quando está em dúvida.",
+  "The bot then compares only words.": "O bot passará a comparar apenas palavras.",
+  "The bot's model": "Modelo do bot",
+  "The bot's model is missing, so the bot compares only words and misses many questions.":
+    "Falta o modelo do bot, então ele só compara palavras e não entende muitas perguntas.",
   "The built-in packs apply": "Valem os pacotes integrados",
   "The caller ID fails STIR/SHAKEN": "O número de origem falha no STIR/SHAKEN",
   "The caller ID is no valid number": "O número de origem não é válido",
@@ -889,12 +926,17 @@ export const catalogue: typeof es = {
   "The customer reaches the same agent, or keeps the place in the queue. It is a new call, which your carrier bills.":
     "O cliente fala com o mesmo agente ou mantém o lugar na fila. É uma nova chamada, cobrada pela sua operadora.",
   "The customer writes": "O cliente escreve",
+  "The download was interrupted. It continues within a minute.":
+    "O download foi interrompido. Ele continua em até um minuto.",
+  "The downloaded file is not the model. Enter another mirror.":
+    "O arquivo baixado não é o modelo. Informe outro espelho.",
   "The draft instead: {0}": "Em vez disso, o rascunho: {0}",
   "The drafts answer the imported questions worse.":
     "Os rascunhos respondem pior às perguntas importadas.",
   "The drafts break nothing. Tests passed: {0} of {1}.":
     "Os rascunhos não causam falhas. Testes aprovados: {0} de {1}.",
   "The drafts break these tests: {0}": "Os rascunhos fazem estes testes falharem: {0}",
+  "The engine and its key are removed.": "O mecanismo e sua chave são removidos.",
   "The file is larger than 32 MB.": "O arquivo tem mais de 32 MB.",
   "The first entry that matches a day applies.": "Vale o primeiro item que corresponder ao dia.",
   "The first whose condition holds is taken.": "Vale a primeira cuja condição for atendida.",
@@ -905,10 +947,16 @@ export const catalogue: typeof es = {
     "O tempo médio em que uma conversa respondida ficou aberta com um agente.",
   "The mean time of talk, hold and wrap-up of an answered call.":
     "O tempo médio de conversação, espera e pós-atendimento de uma chamada atendida.",
+  "The model cannot be saved. Ask your operator for 500 MB of disk space.":
+    "Não é possível salvar o modelo. Peça ao seu operador 500 MB de espaço em disco.",
+  "The model's folder has other files. Ask your operator to delete them.":
+    "A pasta do modelo tem outros arquivos. Peça ao seu operador que os exclua.",
   "The preview appears when the hours are complete.":
     "A prévia aparece quando o horário estiver completo.",
   "The prompt of {0} may still offer it: “{1}”": "A locução de {0} talvez ainda a ofereça: “{1}”",
   "The sender is one of": "O remetente é um destes",
+  "The server cannot download the model. Enter a mirror, or wait for the next attempt.":
+    "O servidor não consegue baixar o modelo. Informe um espelho ou aguarde a próxima tentativa.",
   "The service level through the day, with the target as a dashed line":
     "O nível de serviço ao longo do dia, com a meta como linha tracejada",
   "The share of customers to answer in time. An empty field stands for {0}, the goal in Workforce.":
@@ -1001,8 +1049,12 @@ export const catalogue: typeof es = {
   Transfers: "Transferências",
   "Transfers: {0}": "Transferências: {0}",
   "Translate: {0}": "Traduzir: {0}",
+  Translation: "Tradução",
   "Trunks that are not screened": "Troncos sem triagem",
   "Try it on a test page": "Experimentar em uma página de teste",
+  "Turn off": "Desativar",
+  "Turn on the bot's model, recording and translation":
+    "Ative o modelo do bot, a gravação e a tradução",
   Turns: "Interações",
   "Type, and press Enter": "Digite e pressione Enter",
   URL: "URL",
@@ -1018,6 +1070,7 @@ export const catalogue: typeof es = {
   "Until the case has the status": "Até o caso ter o status",
   "Upload a sound file": "Carregar arquivo de som",
   "Use a connector": "Usar um conector",
+  "Use a mirror": "Usar um espelho",
   "Use the default": "Usar o padrão",
   "Use their version": "Usar a outra versão",
   Used: "Usado",
@@ -1080,6 +1133,8 @@ export const catalogue: typeof es = {
   "Whoever can read its sent mail can use these links.":
     "Quem puder ler os e-mails enviados por ela poderá usar estes links.",
   "Whom to call, and when": "Para quem ligar e quando",
+  "With it, the bot understands other wordings and languages. It takes 480 MB, and runs on your own server.":
+    "Com ele, o bot entende outras formulações e idiomas. Ocupa 480 MB e roda no seu próprio servidor.",
   "With it, the templates are read from WhatsApp.": "Com ele, os modelos são lidos do WhatsApp.",
   "Within (seconds)": "Em até (segundos)",
   "Without a choice, it is the one for invitations, or else the first by name.":
@@ -1128,8 +1183,7 @@ export const catalogue: typeof es = {
     "O operador do sistema conecta uma operadora, e você escolhe o menu de cada número.",
   "Your operator has declined emergency calls. Agents must use another phone.":
     "O operador do sistema recusou as chamadas de emergência. Os agentes devem usar outro telefone.",
-  "Your operator must set up a recording store first.":
-    "O operador precisa configurar antes um armazenamento de gravações.",
+  "Your operator has set this in desk.toml.": "Seu operador definiu isto em desk.toml.",
   "Your operator routes them to a carrier, which must have your agents' address.":
     "O operador do sistema as encaminha a uma operadora, que precisa ter o endereço dos seus agentes.",
   "Your operator runs this command on the server.":

@@ -59,6 +59,8 @@ export const catalogue: typeof es = {
   "A menu greets callers, and leads them to a queue.": "菜单向来电者问候，并将其引导至队列。",
   "A message that means the same begins it too.": "意思相同的消息也会启动此流程。",
   "A message with one of these begins the flow.": "含有其中任一词的消息会启动此流程。",
+  "A mirror of huggingface.co, if the server cannot reach that. Files are verified.":
+    "服务器无法访问 huggingface.co 时使用的镜像。文件会经过校验。",
   "A new menu, in one language or two, already has your hours and a key for each queue.":
     "新菜单可使用一种或两种语言，已包含营业时间和每个队列的按键。",
   "A reply is overdue": "回复已超时",
@@ -69,6 +71,7 @@ export const catalogue: typeof es = {
   "A team is the agents whose skills fit a queue. A confined agent reads only their queues and their own work.":
     "团队由技能与某个队列匹配的坐席组成。受限坐席只能查看自己的队列和工作。",
   "A wait is too long": "等待时间过长",
+  "API key": "API 密钥",
   "Abandon rate": "放弃率",
   "Abandoned after (seconds)": "视为放弃的时间（秒）",
   "Access token": "访问令牌",
@@ -111,6 +114,8 @@ export const catalogue: typeof es = {
   "After the conversation, go to": "通话结束后转到",
   "Agent hours": "坐席工时",
   "Agentless: plays a message": "无坐席：播放一段播报",
+  "Agents and the bot answer in the customer's language. The engine receives the texts.":
+    "坐席和机器人可以用客户的语言回复。文本会发送给该引擎。",
   "Agents at the peak": "高峰坐席数",
   "Agents take it from Unassigned": "坐席从“未分配”中领取",
   "All conversations": "全部会话",
@@ -124,9 +129,11 @@ export const catalogue: typeof es = {
   Always: "始终",
   "Always enforced": "始终执行",
   "Always open": "始终开放",
+  "An administrator can turn it on.": "管理员可以开启它。",
   "An agent belongs to the first team, by name, whose skill the agent has.":
     "按名称排序，坐席属于第一个其具备相应技能的团队。",
   "An agent has reported the caller": "坐席已举报该来电者",
+  "An empty field keeps the key, unless the address changes.": "留空则保留原密钥，更改地址时除外。",
   Announcement: "播报",
   "Answer e-mail in the same inbox. You need its IMAP and SMTP details.":
     "在同一收件箱中回复邮件。需要邮箱的 IMAP 和 SMTP 信息。",
@@ -202,9 +209,12 @@ export const catalogue: typeof es = {
   "Call again after (minutes)": "再次呼叫的间隔（分钟）",
   "Call no. {0} in 24 hours": "24 小时内第 {0} 次来电",
   "Call only leads who have consented": "仅呼叫已同意的线索",
+  "Call recording": "通话录音",
   "Call screening": "来电筛查",
   "Call-backs": "回拨",
   "Called {0}": "拨打了 {0}",
+  "Callers are not told automatically. Say in each menu's greeting that calls are recorded.":
+    "系统不会自动告知来电者。请在每个菜单的问候语中说明通话会被录音。",
   "Calling hours": "外呼时段",
   "Calls and messages wait in a queue until an agent is free.":
     "来电和消息在队列中等待，直到有空闲坐席。",
@@ -212,6 +222,8 @@ export const catalogue: typeof es = {
     "客户已接听的坐席外呼、回拨和外呼活动通话。",
   "Calls ring while an agent has a chat": "坐席有进行中的聊天时，来电仍振铃",
   "Calls ring while an agent has an open e-mail": "坐席有待回复的邮件时，来电仍振铃",
+  "Calls to your queues are recorded, encrypted, and kept until their retention ends.":
+    "进入队列的通话会被录音并加密，保存至保留期结束。",
   Campaign: "外呼活动",
   "Campaigns must offer to stop further calls": "外呼活动必须提供退订选项",
   "Card for the agent": "坐席看到的卡片",
@@ -292,6 +304,9 @@ export const catalogue: typeof es = {
   Document: "文档",
   "Does not say “{0}”": "不说“{0}”",
   "Dragon Boat Festival": "端午节",
+  Download: "下载",
+  "Download and turn on": "下载并开启",
+  "Downloading: {0} of {1} MB": "正在下载：{0} / {1} MB",
   During: "正在处理",
   "E-mail address": "邮箱地址",
   "E-mail is assigned during a call": "通话期间分配邮件",
@@ -308,6 +323,7 @@ export const catalogue: typeof es = {
   "Edit as TOML": "以 TOML 编辑",
   "Edit the tests": "编辑测试",
   "Empty flow": "空白流程",
+  "Empty for LibreTranslate": "使用 LibreTranslate 时留空",
   "Empty or 0 is no limit.": "留空或 0 表示不限。",
   "Empty rule": "空白规则",
   "Empty: 5 for a key, 30 to ring, 120 to record.":
@@ -321,6 +337,7 @@ export const catalogue: typeof es = {
   "Ended at {0}.": "已于 {0} 解除。",
   Enforce: "执行",
   "Enter a whole number, 0 or more.": "请输入大于或等于 0 的整数。",
+  "Enter an engine": "填写翻译引擎",
   "Enter at the provider": "请在服务商处填写",
   "Erlang A, with a patience of {0}": "Erlang A，耐心时长 {0}",
   Events: "事件",
@@ -337,6 +354,7 @@ export const catalogue: typeof es = {
   Factor: "系数",
   "Failed tests: {0}": "失败的测试：{0}",
   "Failures: {0}. The last was at {1}: {2}": "失败次数：{0}。最近一次在 {1}：{2}",
+  Features: "功能",
   Fields: "字段",
   "File in the header": "头部的文件",
   "File types that visitors may send": "访客可发送的文件类型",
@@ -432,6 +450,8 @@ export const catalogue: typeof es = {
   "It arrives in the inbox. Test calls leave none.": "留言会进入收件箱。测试电话不会留言。",
   "It asks the step": "询问此步骤",
   "It chooses among your texts": "从您的文本中选择",
+  "It ends in /translate for LibreTranslate, or in /chat/completions for a chat model.":
+    "LibreTranslate 的地址以 /translate 结尾，对话模型的地址以 /chat/completions 结尾。",
   "It hands over": "转人工",
   "It has all these labels": "带有以下全部标签",
   "It has failed if": "失败条件",
@@ -508,6 +528,7 @@ export const catalogue: typeof es = {
   Members: "成员",
   Membership: "会员",
   "Menu for voicemail and challenges": "用于留言和按键验证的菜单",
+  "Menus that record: {0} of {1}": "已开启录音的菜单：{0} / {1}",
   Message: "消息",
   "Message for abandoned and agentless calls": "放弃呼叫和无坐席呼叫的播报",
   "Message to the customer (optional)": "发给客户的消息（可选）",
@@ -552,6 +573,7 @@ export const catalogue: typeof es = {
   Never: "从不",
   "Never call again": "不再呼叫",
   "New Year's Day": "元旦",
+  "New calls are not recorded. Earlier recordings stay.": "新的通话不再录音，已有录音会保留。",
   "New group of tests": "新建测试组",
   "New menu in one language": "新建单语菜单",
   "New menu in two languages": "新建双语菜单",
@@ -598,6 +620,7 @@ export const catalogue: typeof es = {
   "Offer to stop further calls": "提供退订来电的选项",
   Offered: "呼入",
   "Offers {0}": "提供 {0}",
+  On: "已开启",
   "On calls (seconds)": "通话（秒）",
   "On in {0} channels": "已在 {0} 个渠道启用",
   "On in: {0}": "已启用：{0}",
@@ -607,6 +630,8 @@ export const catalogue: typeof es = {
   "Only an administrator can see and publish this.": "只有管理员可以查看并发布。",
   "Only during": "仅限时段",
   "Only flows may run it": "仅限流程运行",
+  "Only needed if your operator restricts where data may go.":
+    "仅在运维人员限制数据去向时需要填写。",
   "Only on request": "仅手动发送",
   "Only report": "仅报告",
   "Only supervisors read what customers have written": "只有主管可以查看客户写的内容",
@@ -673,12 +698,14 @@ export const catalogue: typeof es = {
   Recipients: "收件人",
   "Recipients who may no longer read reports: {0}": "已无权查看报表的收件人：{0}",
   "Record agents' outbound calls": "对坐席的外呼录音",
+  "Record calls": "开启录音",
   "Record the calls": "对通话录音",
   "Record your voice": "录制您的声音",
   "Recording. Speak now.": "正在录音，请讲话。",
   Redo: "重做",
   "Refresh token": "刷新令牌",
   Refund: "退款",
+  Region: "区域",
   "Regression tests": "回归测试",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "请删除个人数据。清除客户数据不会影响此副本。",
@@ -744,6 +771,7 @@ export const catalogue: typeof es = {
   Satisfaction: "满意度",
   "Save a test conversation, and the bot must repeat it.":
     "保存一段测试对话，机器人之后必须能重现它。",
+  "Save and check": "保存并检查",
   "Save as a draft": "保存为草稿",
   "Save as a test": "保存为测试",
   "Save my version": "保存我的版本",
@@ -752,6 +780,7 @@ export const catalogue: typeof es = {
   "Save report": "保存报表",
   "Saved reports": "已保存的报表",
   Say: "发送消息",
+  "Say in the greeting that calls are recorded.": "请在问候语中告知通话会被录音。",
   "Says a phrase": "回复固定用语",
   "Says “{0}”": "说“{0}”",
   Scope: "权限范围",
@@ -770,6 +799,7 @@ export const catalogue: typeof es = {
   "Senders of web forms": "网页表单的发件人",
   "Sending to {0}": "正在发送给 {0}",
   "Sent to {0}": "已发送给 {0}",
+  "Server address": "服务器地址",
   "Server that verifies senders": "验证发件人的服务器",
   "Service account": "服务账号",
   "Service level (%)": "服务水平（%）",
@@ -833,9 +863,14 @@ export const catalogue: typeof es = {
   "That of the channel": "渠道的队列",
   "The agent must use one phrase of each entry.": "坐席必须使用每一项中的一句。",
   "The agents whom you tick answer besides the groups below.": "您勾选的坐席将与下方各组一起接待。",
+  "The articles are being indexed.": "正在为文章建立索引。",
   "The bot answers first": "机器人先回复",
   "The bot instead: {0}": "机器人实际：{0}",
   "The bot offers it when it is unsure.": "机器人不确定时会提供此选项。",
+  "The bot then compares only words.": "之后机器人只按字词匹配。",
+  "The bot's model": "机器人模型",
+  "The bot's model is missing, so the bot compares only words and misses many questions.":
+    "缺少机器人模型，机器人只能按字词匹配，很多问题无法理解。",
   "The built-in packs apply": "正在使用内置语言包",
   "The caller ID fails STIR/SHAKEN": "主叫号码未通过 STIR/SHAKEN 验证",
   "The caller ID is no valid number": "主叫号码无效",
@@ -851,10 +886,14 @@ export const catalogue: typeof es = {
   "The customer reaches the same agent, or keeps the place in the queue. It is a new call, which your carrier bills.":
     "客户会接通同一坐席，或保留排队位置。这是一通新电话，运营商会计费。",
   "The customer writes": "客户输入",
+  "The download was interrupted. It continues within a minute.": "下载已中断，将在一分钟内继续。",
+  "The downloaded file is not the model. Enter another mirror.":
+    "下载的文件不是该模型。请换一个镜像地址。",
   "The draft instead: {0}": "草稿实际：{0}",
   "The drafts answer the imported questions worse.": "草稿对已导入问题的回答变差了。",
   "The drafts break nothing. Tests passed: {0} of {1}.": "草稿未造成退步。通过的测试：{0} / {1}。",
   "The drafts break these tests: {0}": "草稿导致这些测试失败：{0}",
+  "The engine and its key are removed.": "将删除该引擎及其密钥。",
   "The file is larger than 32 MB.": "文件超过 32 MB。",
   "The first entry that matches a day applies.": "以第一个匹配当天的条目为准。",
   "The first whose condition holds is taken.": "采用第一个满足条件的分支。",
@@ -864,9 +903,15 @@ export const catalogue: typeof es = {
     "已回复的会话在坐席处保持处理中的平均时长。",
   "The mean time of talk, hold and wrap-up of an answered call.":
     "已接听来电的通话、保持和话后处理的平均总时长。",
+  "The model cannot be saved. Ask your operator for 500 MB of disk space.":
+    "无法保存模型。请让运维人员提供 500 MB 磁盘空间。",
+  "The model's folder has other files. Ask your operator to delete them.":
+    "模型文件夹中有其他文件。请让运维人员删除。",
   "The preview appears when the hours are complete.": "时间填写完整后将显示预览。",
   "The prompt of {0} may still offer it: “{1}”": "{0} 的提示可能仍在提供此选项：“{1}”",
   "The sender is one of": "发件人为以下任一项",
+  "The server cannot download the model. Enter a mirror, or wait for the next attempt.":
+    "服务器无法下载模型。请填写镜像地址，或等待下次重试。",
   "The service level through the day, with the target as a dashed line":
     "全天的服务水平走势，虚线为目标",
   "The share of customers to answer in time. An empty field stands for {0}, the goal in Workforce.":
@@ -955,8 +1000,11 @@ export const catalogue: typeof es = {
   Transfers: "转接",
   "Transfers: {0}": "转接：{0}",
   "Translate: {0}": "翻译：{0}",
+  Translation: "翻译",
   "Trunks that are not screened": "不筛查的中继",
   "Try it on a test page": "在测试页面中试用",
+  "Turn off": "关闭",
+  "Turn on the bot's model, recording and translation": "开启机器人模型、录音和翻译",
   Turns: "轮次",
   "Type, and press Enter": "输入后按回车键",
   URL: "URL",
@@ -972,6 +1020,7 @@ export const catalogue: typeof es = {
   "Until the case has the status": "直到工单变为此状态",
   "Upload a sound file": "上传音频文件",
   "Use a connector": "使用连接器",
+  "Use a mirror": "使用镜像",
   "Use the default": "使用默认值",
   "Use their version": "使用对方的版本",
   Used: "已使用",
@@ -1033,6 +1082,8 @@ export const catalogue: typeof es = {
   "Whoever can read its sent mail can use these links.":
     "能读取其已发送邮件的人都可以使用这些链接。",
   "Whom to call, and when": "呼叫对象和时间",
+  "With it, the bot understands other wordings and languages. It takes 480 MB, and runs on your own server.":
+    "有了它，机器人能理解不同的说法和语言。它占用 480 MB，在您自己的服务器上运行。",
   "With it, the templates are read from WhatsApp.": "填写后将从 WhatsApp 读取模板。",
   "Within (seconds)": "时间范围（秒）",
   "Without a choice, it is the one for invitations, or else the first by name.":
@@ -1079,7 +1130,7 @@ export const catalogue: typeof es = {
     "由运维人员接入运营商，您为每个号码选择菜单。",
   "Your operator has declined emergency calls. Agents must use another phone.":
     "您的运维人员已选择不提供紧急呼叫。坐席必须使用其他电话。",
-  "Your operator must set up a recording store first.": "运维人员须先设置录音存储。",
+  "Your operator has set this in desk.toml.": "运维人员已在 desk.toml 中设置此项。",
   "Your operator routes them to a carrier, which must have your agents' address.":
     "运维人员将其路由到运营商，运营商必须登记坐席的地址。",
   "Your operator runs this command on the server.": "由运维人员在服务器上运行此命令。",

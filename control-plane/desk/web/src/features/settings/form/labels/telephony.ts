@@ -89,7 +89,7 @@ export const TELEPHONY: Specs = {
   holidays: { label: "Holidays", control: "days" },
   closed: { label: "When closed, go to", source: "step" },
   "menu.steps.wait": { label: "While waiting, repeat", source: "step", empty: "Hold music" },
-  record: { label: "Record the calls", hint: "Your operator must set up a recording store first." },
+  record: { label: "Record the calls", hint: "Say in the greeting that calls are recorded." },
   after: { label: "After the conversation, go to", source: "step", empty: "Hang up" },
   redirect: {
     label: "URL of the voice app",
