@@ -91,6 +91,9 @@ CREATE INDEX call_continued ON call (continued_by) WHERE continued_by IS NOT NUL
 -- The first answer in such a new call.
 ALTER TABLE ticket ADD COLUMN is_reconnection BIGINT NOT NULL DEFAULT 0;
 
+-- A question that does not belong to an article, or without one to any.
+CREATE TABLE exclusion (id TEXT PRIMARY KEY, question TEXT NOT NULL, article TEXT);
+
 -- The holds that the ticket's end has reported, as JSON. Null without any.
 ALTER TABLE ticket ADD COLUMN holds TEXT;
 

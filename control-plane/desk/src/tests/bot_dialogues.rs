@@ -541,3 +541,36 @@ async fn a_short_question_without_spaces_finds_its_article_by_words() {
     let reply = Customer::chat(&site, 9).say("我可以在这里吃饭吗").await;
     assert!(!reply.contains("如何"), "{reply}");
 }
+
+#[tokio::test]
+async fn an_excluded_question_and_similar_ones_no_longer_get_the_article() {
+    let site = sqlite().await;
+    install(&site).await;
+    let bikes = json!({
+        "title": "Sending a bike back", "text": "Use the box.", "purpose": "public",
+        "questions": "My bike was the wrong size\nMy bike was scratched",
+    });
+    site.api.send("PUT /v1/articles/bikes/en", bikes).await.ok();
+    let number = std::cell::Cell::new(0);
+    let finds = async |question: &str| {
+        number.set(number.get() + 1);
+        Customer::chat(&site, number.get()).say(question).await.contains("Sending a bike back")
+    };
+    let exclude = async |question: &str, article: Option<&str>| {
+        let body = json!({ "question": question, "article": article });
+        site.api.send("POST /v1/bot/exclusions", body).await
+    };
+    exclude("?", None).await.refused(400, "question");
+    exclude("My bike was stolen", Some("cars")).await.refused(400, "article");
+    for (article, is_found) in [(Some("card-lost"), true), (Some("bikes"), false), (None, false)] {
+        assert!(finds("My bike was stolen").await);
+        let id = exclude("My bike was stolen", article).await.id();
+        for question in ["my bike was stolen!", "Bike stolen"] {
+            assert_eq!(finds(question).await, is_found, "{question}, {article:?}");
+        }
+        assert!(finds("My bike was scratched").await && finds("my bike").await);
+        let staff = site.api.send("POST /v1/article-searches", json!({ "query": "bike stolen" }));
+        assert_eq!(staff.await.ok()["items"][0]["article"]["name"], "bikes");
+        site.api.ask(&format!("DELETE /v1/bot/exclusions/{id}")).await.ok();
+    }
+}

@@ -85,6 +85,11 @@ fn a_draft_that_breaks_a_saved_conversation_is_published_only_by_force() {
         submit(&page, "bot-unanswered", &fields).await?;
         shows(&page, r"Review the changes \(2\)").await?;
         page.wait_for("!document.body.innerText.includes('Student discount')").await?;
+        go(&page, "/bot/unanswered").await?;
+        click(&page, "Exclude a question").await?;
+        submit(&page, "bot-exclusion", &[("question", "My router was stolen")]).await?;
+        shows(&page, "My router was stolen.*Any article or flow").await?;
+        inspect(&page, "desk-bot-exclusions").await?;
         Box::pin(turn_on_engines(&page)).await
     });
 }

@@ -17,6 +17,7 @@ use desk_platform::packs::commands::Command;
 use desk_platform::store::{Db, args};
 use desk_platform::{Desk, new_id, words};
 use futures_util::future::BoxFuture;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::terms::terms;
@@ -35,6 +36,23 @@ pub enum Topic {
     /// Its languages, the source first.
     Article(Vec<Article>),
     Flow(Intent),
+    /// It is ranked like the others, but never found.
+    Exclusion(Exclusion),
+}
+
+/// A question that does not belong to an article.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Exclusion {
+    pub(super) id: String,
+    pub(super) question: String,
+    /// Its name. Null: the question belongs to no article or flow.
+    pub(super) article: Option<String>,
+}
+
+impl Exclusion {
+    pub(super) async fn all(db: &mut Db) -> Result<Vec<Self>> {
+        db.all("SELECT * FROM exclusion ORDER BY id DESC", args![]).await
+    }
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -184,6 +202,10 @@ impl Sources {
                 topics.push(Topic::Flow(intent));
             }
         }
+        for exclusion in Exclusion::all(db).await? {
+            passages.push((topics.len(), Audience::Customers, exclusion.question.clone()));
+            topics.push(Topic::Exclusion(exclusion));
+        }
         let mut commands = Packs::read(desk, db).await?.command_examples();
         commands.retain(|_| !passages.is_empty());
         Ok(Self { topics, passages, commands, has_encoder })
@@ -282,7 +304,7 @@ impl Index {
     pub fn flows(&self) -> impl Iterator<Item = &Intent> {
         self.topics.iter().filter_map(|topic| match topic {
             Topic::Flow(intent) => Some(intent),
-            Topic::Article(_) => None,
+            _ => None,
         })
     }
 
@@ -348,13 +370,14 @@ impl Topic {
         match self {
             Self::Article(versions) => versions.first().map(|it| TopicId::Article(it.name.clone())),
             Self::Flow(intent) => Some(TopicId::Flow(intent.name.clone())),
+            Self::Exclusion(_) => None,
         }
     }
 
     pub(super) fn purpose(&self) -> Option<Purpose> {
         match self {
             Self::Article(versions) => versions.first().map(|source| source.purpose),
-            Self::Flow(_) => None,
+            _ => None,
         }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! An article's first language is its source. A change to the source marks its translations as stale.
 
+mod exclusions;
 mod html;
 mod import;
 pub mod index;
@@ -134,6 +135,7 @@ impl Article {
 
 pub fn register(app: &mut App) {
     app.routes(routes);
+    app.routes(exclusions::routes);
     app.job::<index::Embed>();
     app.on::<ServerStarting>(index::follow_engine);
     app.on::<ModelChanged>(index::follow_engine);
@@ -142,6 +144,7 @@ pub fn register(app: &mut App) {
         &[
             ("article", Restore::Backup, Lifetime::UntilDeleted),
             ("embedding", Restore::Backup, Lifetime::UntilDeleted),
+            ("exclusion", Restore::Backup, Lifetime::UntilDeleted),
         ],
     );
     let fix = "after a start or an import, wait until the model has loaded and indexed; otherwise check \

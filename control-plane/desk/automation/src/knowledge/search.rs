@@ -15,7 +15,7 @@ use desk_platform::{Desk, markdown, words};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::index::{Audience, Index, Passage, Topic};
+use super::index::{Audience, Index, Passage, Topic, TopicId};
 use super::terms::{self, terms};
 use super::{Article, Purpose};
 
@@ -33,11 +33,14 @@ const PASSAGE_WEIGHTS: [f32; 3] = [0.6, 0.25, 0.15];
 const WORD_BONUS: f32 = 0.7;
 /// Below it, a text without spaces shares only a common character with the question.
 const UNSPACED_SCORE_MIN: f32 = 0.05;
+/// An excluded question with a lower score is about something else.
+const EXCLUSION_SCORE_MIN: f32 = 0.5;
 
 pub struct Match {
     topic: usize,
     /// The weighted mean of the three best passages, from 0 to 1.
     pub score: f32,
+    best_passage: f32,
 }
 
 pub struct Matches {
@@ -88,6 +91,26 @@ impl Index {
         found.into_iter().filter_map(|it| self.topics.get(it.topic))
     }
 
+    /// Leaves out the topics from which a question is excluded that is nearer to the query than any of their passages.
+    fn apply_exclusions(&self, mut all: Vec<Match>, query: &str, audience: Audience) -> Vec<Match> {
+        let asked = terms(query);
+        let mut exclusions = Vec::new();
+        all.retain(|found| {
+            let Some(Topic::Exclusion(it)) = self.topics.get(found.topic) else { return true };
+            let score = if terms(&it.question) == asked { f32::MAX } else { found.best_passage };
+            if audience == Audience::Customers && score >= EXCLUSION_SCORE_MIN {
+                exclusions.push((it.article.clone().map(TopicId::Article), score));
+            }
+            false
+        });
+        all.retain(|found| {
+            let id = || self.topics.get(found.topic).and_then(Topic::id);
+            let mut nearer = exclusions.iter().filter(|(_, score)| *score > found.best_passage);
+            !nearer.any(|(from, _)| from.is_none() || *from == id())
+        });
+        all
+    }
+
     fn rank(&self, query: &str, vector: Option<&Vector>, audience: Audience) -> Vec<Match> {
         let is_unspaced = terms::is_unspaced(query);
         let combine = |cosine: f32, words: f32| match is_unspaced && self.has_encoder {
@@ -110,9 +133,13 @@ impl Index {
                 passages.iter().zip(PASSAGE_WEIGHTS).map(|((_, score), weight)| score * weight);
             let score =
                 weighted.sum::<f32>() / PASSAGE_WEIGHTS.iter().take(passages.len()).sum::<f32>();
-            passages.first().filter(|_| score > least).map(|&(topic, _)| Match { topic, score })
+            passages.first().filter(|_| score > least).map(|&(topic, best_passage)| Match {
+                topic,
+                score,
+                best_passage,
+            })
         });
-        let mut matches = Vec::from_iter(matches);
+        let mut matches = self.apply_exclusions(matches.collect(), query, audience);
         matches.sort_by(|left, right| right.score.total_cmp(&left.score));
         matches
     }
@@ -163,7 +190,7 @@ impl Matches {
     pub fn article(&self, found: &Match, language: Option<&str>) -> Option<&Article> {
         match self.topic(found)? {
             Topic::Article(versions) => Article::choose(versions, language),
-            Topic::Flow(_) => None,
+            _ => None,
         }
     }
 }

@@ -115,6 +115,7 @@ pub(super) async fn fingerprint(db: &mut Db) -> Result<String> {
         "SELECT id, text FROM document WHERE kind IN ('flow', 'pack', 'test') OR id = 'settings/bot' ORDER BY id",
         "SELECT CAST(COUNT(*) AS TEXT), CAST(COALESCE(SUM(updated_at + version), 0) AS TEXT) FROM article",
         "SELECT 'questions', COALESCE(MAX(id), '') FROM bot_question",
+        "SELECT 'exclusion', id FROM exclusion ORDER BY id",
     ] {
         rows.extend(db.all::<(String, String)>(sql, args![]).await?);
     }

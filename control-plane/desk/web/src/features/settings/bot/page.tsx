@@ -8,6 +8,7 @@ import { Editor } from "../editor/editor";
 import { MissingModel } from "../features/model";
 import { t } from "../language";
 import { TestChat } from "./chat";
+import { ExclusionsCard } from "./exclusions";
 import { BotFigures } from "./figures";
 import { type Overview, testsHref } from "./names";
 import { QuestionCards } from "./questions";
@@ -110,7 +111,12 @@ function Tab({ id }: { id: string }) {
           <Documents />
         </>
       ),
-      unanswered: <UnansweredCard query={unanswered} />,
+      unanswered: (
+        <>
+          <UnansweredCard query={unanswered} />
+          <ExclusionsCard />
+        </>
+      ),
       history: <PublicationsCard />,
     })[id] ?? (
       <>

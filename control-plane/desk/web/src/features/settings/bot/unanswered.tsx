@@ -12,6 +12,7 @@ import { Failure, Loaded } from "../../../platform/page";
 import { ArticleDialog, findDraft, outdatedNotice } from "../../knowledge/editor";
 import { useOptions } from "../form/sources";
 import { t } from "../language";
+import { ExclusionDialog } from "./exclusions";
 import { articleHref } from "./names";
 import { addTest } from "./saving";
 
@@ -106,6 +107,14 @@ function Actions({ asked, run }: { asked: Question; run: (work: () => Promise<un
   const { closest } = asked;
   const write = () => run(() => openArticle(asked));
   const use = (as: "example" | "test") => () => dialog.set(<UseDialog asked={asked} as={as} />);
+  const exclude = () =>
+    dialog.set(
+      <ExclusionDialog
+        question={asked.question}
+        article={closest?.name}
+        onSaved={() => dismiss(asked)}
+      />,
+    );
   const [word, usual] = !closest
     ? [t("Write an article"), write]
     : closest.needs_translation
@@ -123,6 +132,7 @@ function Actions({ asked, run }: { asked: Question; run: (work: () => Promise<un
         <MenuItem onClick={write}>{t("Write an article")}</MenuItem>
         <MenuItem onClick={use("example")}>{t("Add to an article")}</MenuItem>
         <MenuItem onClick={use("test")}>{t("Save as a test")}</MenuItem>
+        <MenuItem onClick={exclude}>{t("Exclude a question")}</MenuItem>
         <a href={url`/inbox/${asked.conversation_id}`}>{t("Open the conversation")}</a>
         <MenuItem onClick={() => run(() => dismiss(asked))}>{t("Dismiss")}</MenuItem>
       </Menu>

@@ -10,8 +10,16 @@ import { TranslationCard } from "./translation";
 const setRecording = (is_on: boolean) => request("PUT /v1/recording", {}, { is_on });
 
 const RecordingDialog = () => (
-  <FormDialog title={t("Record calls")} submit={t("Record calls")} onSubmit={() => setRecording(true)}>
-    <p>{t("Callers are not told automatically. Say in each menu's greeting that calls are recorded.")}</p>
+  <FormDialog
+    title={t("Record calls")}
+    submit={t("Record calls")}
+    onSubmit={() => setRecording(true)}
+  >
+    <p>
+      {t(
+        "Callers are not told automatically. Say in each menu's greeting that calls are recorded.",
+      )}
+    </p>
   </FormDialog>
 );
 
@@ -22,7 +30,11 @@ function RecordingSwitch({ recording_menus, other_menus }: Schemas["RecordingSta
       {isOn && (
         <p>
           <a href="/menus">
-            {t("Menus that record: {0} of {1}", recording_menus.length, new Set([...recording_menus, ...other_menus]).size)}
+            {t(
+              "Menus that record: {0} of {1}",
+              recording_menus.length,
+              new Set([...recording_menus, ...other_menus]).size,
+            )}
           </a>
         </p>
       )}

@@ -24,10 +24,17 @@ function EngineDialog({ stored, onSaved }: { stored: EngineValues; onSaved: () =
         name="url"
         type="url"
         value={stored.url}
-        hint={t("It ends in /translate for LibreTranslate, or in /chat/completions for a chat model.")}
+        hint={t(
+          "It ends in /translate for LibreTranslate, or in /chat/completions for a chat model.",
+        )}
         required
       />
-      <Field label={t("Chat model")} name="model" value={stored.model} hint={t("Empty for LibreTranslate")} />
+      <Field
+        label={t("Chat model")}
+        name="model"
+        value={stored.model}
+        hint={t("Empty for LibreTranslate")}
+      />
       <Field
         label={t("API key")}
         name="secret"
@@ -94,7 +101,9 @@ export function TranslationCard() {
     <Card title={t("Translation")} tools={tools}>
       <div class="padded stack">
         <p class="secondary">
-          {t("Agents and the bot answer in the customer's language. The engine receives the texts.")}
+          {t(
+            "Agents and the bot answer in the customer's language. The engine receives the texts.",
+          )}
         </p>
         <Loaded query={query}>{({ translation }) => <Switch source={translation} />}</Loaded>
       </div>
