@@ -30,6 +30,7 @@ pub struct BotSettings {
     pub disclosure: Text,
     pub source: Text,
     pub generated: Text,
+    pub translated: Text,
     pub feedback: Text,
     pub yes: Text,
     pub no: Text,

@@ -83,6 +83,7 @@ pub fn start_metrics() -> Result<PrometheusHandle> {
     for what in [
         "automatic_message",
         "bot_proposal",
+        "bot_translation",
         "handover_summary",
         "body",
         "changes",

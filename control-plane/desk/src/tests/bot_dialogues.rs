@@ -574,3 +574,24 @@ async fn an_excluded_question_and_similar_ones_no_longer_get_the_article() {
         site.api.ask(&format!("DELETE /v1/bot/exclusions/{id}")).await.ok();
     }
 }
+
+#[tokio::test]
+async fn an_untranslated_article_is_translated_or_else_sent_as_it_is() {
+    let site = sqlite().await;
+    install(&site).await;
+    site.article("hours/zh", "营业时间", "九点到五点。", "public").await;
+    site.article("esim/en", "eSIM", "Scan the code.", "public").await;
+    let (url, _) =
+        mock(|request, seen| match request.contains(r#""target":"zh"#) && seen.is_empty() {
+            true => (200, json!({ "translatedText": "请扫描二维码。" })),
+            false => (400, Value::Null),
+        })
+        .await;
+    site.put("engine/translation", &format!("url = '{url}'"), None).await.ok();
+    site.api.get("/v1/engines").await;
+    for (number, expected) in [(1, "请扫描二维码。"), (2, "Scan the code.")] {
+        let lines = [["在吗", "自动助手"], ["eSIM", "eSIM"], ["eSIM", expected]];
+        let answer = Customer::chat(&site, number).talk(&lines).await;
+        assert_eq!(answer.contains("机器翻译"), number == 1, "{answer}");
+    }
+}

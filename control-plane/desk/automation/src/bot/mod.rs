@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use desk_platform::engines::chat;
+use desk_platform::engines::{chat, translation};
 use desk_platform::health::Level;
 use desk_platform::packs::Packs;
 use desk_platform::settings::Section as _;
@@ -153,6 +153,10 @@ impl Bot {
         if !self.uses_model(desk) {
             evidence.proposal = Some(None);
         }
+        if !desk.can_translate() {
+            evidence.translation = Some(None);
+        }
+        let timeout = if input.is_call { CALL_TIMEOUT } else { MODEL_TIMEOUT };
         loop {
             match take_turn(self, dialogue, input, evidence) {
                 Ok(turn) => return Ok(turn),
@@ -162,8 +166,17 @@ impl Bot {
                 Err(Need::SearchInContext(query)) => {
                     evidence.in_context = Some(self.search(desk, &query, input.is_call).await?);
                 }
+                Err(Need::Translation { text, from }) => {
+                    let to = input.language.unwrap_or_default();
+                    let work = translation::translate(desk, &text, Some(&from), to);
+                    let translated = Box::pin(tokio::time::timeout(timeout, work)).await;
+                    let translated = translated.ok().and_then(Result::ok);
+                    if translated.is_none() {
+                        telemetry::count_drop("bot_translation");
+                    }
+                    evidence.translation = Some(translated.map(|it| (text, it)));
+                }
                 Err(Need::Proposal(prompt)) => {
-                    let timeout = if input.is_call { CALL_TIMEOUT } else { MODEL_TIMEOUT };
                     let task = proposal::task(self.settings.model);
                     let answer =
                         chat::ask_json(desk, &task, &prompt, &proposal::schema(), timeout).await;

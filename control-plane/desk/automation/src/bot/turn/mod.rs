@@ -45,6 +45,8 @@ pub(super) struct Evidence {
     pub in_context: Option<Ranking>,
     /// The inner `None` stands for a model that is off or has failed.
     pub proposal: Option<Option<Proposal>>,
+    /// An article's text and its translation. The inner `None` stands for an engine that is missing or has failed.
+    pub translation: Option<Option<(String, String)>>,
 }
 
 impl Evidence {
@@ -54,6 +56,7 @@ impl Evidence {
             ranking: Some(Ranking::default()),
             in_context: Some(Ranking::default()),
             proposal: Some(None),
+            translation: Some(None),
         }
     }
 }
@@ -63,6 +66,11 @@ pub(super) enum Need {
     Search(String),
     SearchInContext(String),
     Proposal(String),
+    /// Into the customer's language.
+    Translation {
+        text: String,
+        from: String,
+    },
 }
 
 pub(super) enum Action {
@@ -99,6 +107,8 @@ struct Decision<'a> {
     has_counted_refusal: bool,
     unanswered: Option<Unanswered>,
     is_proposal_refused: bool,
+    /// What a reply has lacked, so that the turn must be taken again.
+    need: Option<Need>,
 }
 
 pub(super) fn take_turn(
@@ -124,11 +134,12 @@ pub(super) fn take_turn(
         has_counted_refusal: false,
         unanswered: None,
         is_proposal_refused: false,
+        need: None,
     };
     decision.said = bot.packs.read_commands(&decision.query());
     let action = decision.decide()?;
-    let Decision { state, unanswered, is_proposal_refused, .. } = decision;
-    Ok(Turn { dialogue: state, action, unanswered, is_proposal_refused })
+    let Decision { state, unanswered, is_proposal_refused, need, .. } = decision;
+    need.map_or(Ok(Turn { dialogue: state, action, unanswered, is_proposal_refused }), Err)
 }
 
 impl<'a> Decision<'a> {

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use desk_platform::language::primary;
 use desk_records::conversations::BotOutcome;
 use desk_records::conversations::message::Source;
 
-use super::{Action, Decision, Unanswered};
+use super::{Action, Decision, Need, Unanswered};
 use crate::dialogue::handover::Reason;
 use crate::dialogue::speech::{self, count_words};
 use crate::dialogue::{Expects, Reply};
@@ -55,6 +56,17 @@ impl<'a> Decision<'a> {
         Action::Start(Start { flow: flow.name.clone(), text: flow.text.clone(), message, values })
     }
 
+    /// Returns the translation of a text that is not in the customer's language.
+    fn translate(&mut self, article: &Article, text: &str) -> Option<&'a str> {
+        self.input.language.filter(|wanted| primary(wanted) != primary(&article.language))?;
+        let Some(translation) = &self.evidence.translation else {
+            let from = article.language.clone();
+            self.need = Some(Need::Translation { text: text.to_owned(), from });
+            return None;
+        };
+        translation.as_ref().filter(|(original, _)| original == text).map(|(_, it)| it.as_str())
+    }
+
     pub(super) fn answer(&mut self, article: &Article, text: &str, is_generated: bool) -> Action {
         self.begin_serving();
         self.state.sent.push(article.name.clone());
@@ -65,7 +77,12 @@ impl<'a> Decision<'a> {
             version: article.version,
             is_generated,
         };
-        let mark = if is_generated { self.phrase(&settings.generated) } else { "" };
+        let translation = if is_generated { None } else { self.translate(article, text) };
+        let (text, mark) = match translation {
+            Some(translation) => (translation, self.phrase(&settings.translated)),
+            None if is_generated => (text, self.phrase(&settings.generated)),
+            None => (text, ""),
+        };
         if self.input.is_call {
             let title = article.title.trim_end_matches(['.', '?', '？', '؟']);
             let origin = self.phrase(&settings.spoken_source).replace("{title}", title);

@@ -117,7 +117,7 @@ export const catalogue: typeof es = {
   "Agent hours": "ساعات الوكلاء",
   "Agentless: plays a message": "بلا وكلاء: تشغيل رسالة",
   "Agents and the bot answer in the customer's language. The engine receives the texts.":
-    "يجيب الوكلاء والروبوت بلغة العميل. يتلقى المحرك النصوص.",
+    "يجيب الوكلاء والبوت بلغة العميل. يتلقى المحرك النصوص.",
   "Agents at the peak": "الوكلاء وقت الذروة",
   "Agents take it from Unassigned": "يستلمها الوكلاء من «غير مسندة»",
   "All conversations": "كل المحادثات",
@@ -530,6 +530,7 @@ export const catalogue: typeof es = {
   "Make a test call": "إجراء مكالمة تجريبية",
   "Make an exception": "إجراء استثناء",
   "Mark of a generated answer": "علامة الإجابة المولّدة",
+  "Mark of a translated answer": "علامة الإجابة المترجمة",
   "Mark the call as spam": "تعليم كمزعجة",
   "Mask IBANs in messages and notes": "حجب أرقام IBAN في الرسائل والملاحظات",
   "Mask a code that follows": "حجب الرمز الذي يلي",
@@ -885,10 +886,10 @@ export const catalogue: typeof es = {
   "The bot answers first": "يجيب البوت أولًا",
   "The bot instead: {0}": "أما البوت: {0}",
   "The bot offers it when it is unsure.": "يعرضه البوت عندما لا يكون متأكدًا.",
-  "The bot then compares only words.": "عندئذٍ يقارن الروبوت الكلمات فقط.",
-  "The bot's model": "نموذج الروبوت",
+  "The bot then compares only words.": "عندئذٍ يقارن البوت الكلمات فقط.",
+  "The bot's model": "نموذج البوت",
   "The bot's model is missing, so the bot compares only words and misses many questions.":
-    "نموذج الروبوت غير موجود، لذا يقارن الكلمات فقط وتفوته أسئلة كثيرة.",
+    "نموذج البوت غير موجود، لذا يقارن الكلمات فقط وتفوته أسئلة كثيرة.",
   "The built-in packs apply": "تُطبَّق الحزم المضمّنة",
   "The caller ID fails STIR/SHAKEN": "معرّف المتصل لا يجتاز STIR/SHAKEN",
   "The caller ID is no valid number": "معرّف المتصل ليس رقمًا صالحًا",
@@ -1027,7 +1028,7 @@ export const catalogue: typeof es = {
   "Trunks that are not screened": "خطوط الربط المستثناة من الفرز",
   "Try it on a test page": "تجربتها في صفحة تجريبية",
   "Turn off": "إيقاف",
-  "Turn on the bot's model, recording and translation": "فعّل نموذج الروبوت والتسجيل والترجمة",
+  "Turn on the bot's model, recording and translation": "فعّل نموذج البوت والتسجيل والترجمة",
   Turns: "جولات الحوار",
   "Type, and press Enter": "اكتب ثم اضغط Enter",
   URL: "URL",
@@ -1106,7 +1107,7 @@ export const catalogue: typeof es = {
     "كل من يستطيع قراءة بريده المرسل يمكنه استخدام هذه الروابط.",
   "Whom to call, and when": "بمن تتصل، ومتى",
   "With it, the bot understands other wordings and languages. It takes 480 MB, and runs on your own server.":
-    "به يفهم الروبوت صياغات ولغات أخرى. يشغل 480 ميغابايت ويعمل على خادمك.",
+    "به يفهم البوت صياغات ولغات أخرى. يشغل 480 ميغابايت ويعمل على خادمك.",
   "With it, the templates are read from WhatsApp.": "تُقرأ به القوالب من WhatsApp.",
   "Within (seconds)": "خلال (بالثواني)",
   "Without a choice, it is the one for invitations, or else the first by name.":

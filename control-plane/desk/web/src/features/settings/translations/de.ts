@@ -549,6 +549,7 @@ export const catalogue: typeof es = {
   "Make a test call": "Testanruf durchführen",
   "Make an exception": "Ausnahme machen",
   "Mark of a generated answer": "Kennzeichnung einer generierten Antwort",
+  "Mark of a translated answer": "Kennzeichnung einer übersetzten Antwort",
   "Mark the call as spam": "Als Spam markieren",
   "Mask IBANs in messages and notes": "IBANs in Nachrichten und Notizen maskieren",
   "Mask a code that follows": "Nachfolgenden Code maskieren",

@@ -546,6 +546,7 @@ export const catalogue = {
   "Make a test call": "Haga una llamada de prueba",
   "Make an exception": "Hacer una excepción",
   "Mark of a generated answer": "Aviso de respuesta generada",
+  "Mark of a translated answer": "Marca de una respuesta traducida",
   "Mark the call as spam": "Marcar como spam",
   "Mask IBANs in messages and notes": "Ocultar los IBAN en mensajes y notas",
   "Mask a code that follows": "Ocultar el código que sigue",

@@ -551,6 +551,7 @@ export const catalogue: typeof es = {
   "Make a test call": "Passer un appel de test",
   "Make an exception": "Faire une exception",
   "Mark of a generated answer": "Mention d’une réponse générée",
+  "Mark of a translated answer": "Mention d’une réponse traduite",
   "Mark the call as spam": "Marquer comme spam",
   "Mask IBANs in messages and notes": "Masquer les IBAN dans les messages et les notes",
   "Mask a code that follows": "Masquer un code qui suit",

@@ -541,6 +541,7 @@ export const catalogue: typeof es = {
   "Make a test call": "Lakukan panggilan uji",
   "Make an exception": "Buat pengecualian",
   "Mark of a generated answer": "Penanda jawaban buatan model",
+  "Mark of a translated answer": "Penanda jawaban terjemahan",
   "Mark the call as spam": "Tandai sebagai spam",
   "Mask IBANs in messages and notes": "Samarkan IBAN dalam pesan dan catatan",
   "Mask a code that follows": "Samarkan kode sesudahnya",

@@ -533,6 +533,7 @@ export const catalogue: typeof es = {
   "Make a test call": "テスト通話を発信",
   "Make an exception": "例外にする",
   "Mark of a generated answer": "生成された回答の表示",
+  "Mark of a translated answer": "翻訳された回答の表示",
   "Mark the call as spam": "スパムとしてマーク",
   "Mask IBANs in messages and notes": "メッセージとメモのIBANをマスク",
   "Mask a code that follows": "後に続くコードをマスク",

@@ -550,6 +550,7 @@ export const catalogue: typeof es = {
   "Make a test call": "Fazer chamada de teste",
   "Make an exception": "Abrir uma exceção",
   "Mark of a generated answer": "Indicação de resposta gerada",
+  "Mark of a translated answer": "Marca de uma resposta traduzida",
   "Mark the call as spam": "Marcar como spam",
   "Mask IBANs in messages and notes": "Mascarar IBANs em mensagens e notas",
   "Mask a code that follows": "Mascarar o código a seguir",

@@ -521,6 +521,7 @@ export const catalogue: typeof es = {
   "Make a test call": "拨打测试电话",
   "Make an exception": "作为例外",
   "Mark of a generated answer": "生成回答的标记",
+  "Mark of a translated answer": "机器翻译回答的标记",
   "Mark the call as spam": "标记为骚扰电话",
   "Mask IBANs in messages and notes": "遮盖消息和备注中的 IBAN",
   "Mask a code that follows": "遮盖其后的代码",

@@ -78,6 +78,7 @@ export const AUTOMATION: Specs = {
   },
   "bot.source": "Source of an answer",
   generated: "Mark of a generated answer",
+  translated: "Mark of a translated answer",
   feedback: "Question after an answer",
   "bot.yes": "Button for yes",
   "bot.no": "Button for no",
