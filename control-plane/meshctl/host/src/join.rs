@@ -14,6 +14,7 @@ use mesh_identity::join::{join, new_key};
 use meshctl_client::mesh::Mesh;
 use meshctl_client::paths;
 use meshctl_client::table::{Printer, note};
+use proto::identity::CHILD_SUFFIX;
 use serde_json::json;
 
 use crate::config::{Certificate, Detected, Floating, Host, Layout, Port, Role, Settings};
@@ -256,29 +257,51 @@ async fn check_outbound(targets: &[Target], public: IpAddr) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the POP has a path to each other host, which needs it to be running.
+/// Waits until each POP of the host can carry calls, which needs them to be running.
 async fn check_paths(host: &Host, targets: &[Target], mesh: &Mesh) -> Result<()> {
-    let peers = BTreeSet::from_iter(targets.iter().map(|target| target.host.as_str()));
+    // A partner on this host takes no calls yet.
+    let members = host.settings.further_members().filter(|_| !host.settings.partner);
+    for role in std::iter::once(Role::Pop).chain(members) {
+        check_paths_of(host, role, targets, mesh).await?;
+    }
+    Ok(())
+}
+
+/// A POP needs a path to each other host, and for menus and queues to an application node.
+async fn check_paths_of(host: &Host, role: Role, targets: &[Target], mesh: &Mesh) -> Result<()> {
+    let id = host.settings.pop_id(role);
     let began = Instant::now();
     loop {
         let is_late = began.elapsed() >= PATH_TIMEOUT;
-        let known = match paths::fetch_peers(mesh, &host.settings.id).await {
+        let known = match paths::fetch_peers(mesh, &id).await {
             Ok(known) => known,
-            Err(error) if is_late => {
-                anyhow::bail!("this host's POP does not report its paths: {error:#}")
-            }
+            Err(error) if is_late => anyhow::bail!("{id} does not report its paths: {error:#}"),
             Err(_) => Vec::new(),
         };
-        let linked = known.iter().filter(|peer| peer.primary.is_some());
-        if peers.is_subset(&linked.map(|peer| peer.peer.as_str()).collect()) {
+        let is_linked = |name: &str| known.iter().any(|it| it.peer == name && it.primary.is_some());
+        let has_hosts = targets.iter().all(|target| is_linked(&target.host));
+        let mut apps = known.iter().filter(|it| it.peer.ends_with(CHILD_SUFFIX)).peekable();
+        let has_apps = apps.peek().is_none() || apps.any(|it| it.primary.is_some());
+        if has_hosts && (has_apps || is_late) {
+            if !has_apps {
+                note(&format!(
+                    "warning: {id} reaches no application node, so it refuses calls to menus and \
+                     queues. Run `meshctl paths list {id}`"
+                ));
+            }
             return Ok(());
         }
-        let ports = [Port::Overlay, Port::AppsOverlay].into_iter().filter(|port| host.uses(*port));
+        let ports = match role {
+            Role::Member(_) => vec![Port::MemberOverlay],
+            _ => vec![Port::Overlay, Port::AppsOverlay],
+        };
+        let ports = ports.into_iter().filter(|port| host.uses(*port));
         ensure!(
             !is_late,
             "the other hosts do not reach this one: admit UDP {} from them in its firewall, then run \
              both commands again",
-            Vec::from_iter(ports.map(|port| host.port(port).to_string())).join(" and ")
+            Vec::from_iter(ports.map(|it| host.listen_as(role, it).port().to_string()))
+                .join(" and ")
         );
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -378,18 +378,14 @@ fn long_two_hosts_with_two_members_each_make_one_site() {
             cloud.admit(server, "udp", "4602,5102,30000-33999")?;
         }
         add(&cloud, 1, 4, "--members 2 --site fra")?;
-        until(|| cloud.on(4, "meshctl sites list | grep '4 of 4 .* ams1 ams1-2 fra1 fra1-2'"))
-            .await?;
-        // `join` waits for the paths of a host's first member only. This NAT keeps the second from its own host's apps.
-        let paths = "./ssh 10.0.4.5 meshctl --output json paths list ams1-2 |
-            jq -e '.[0].peers[] | select(.peer == \"fra1--apps\") | .primary'";
-        until(|| cloud.run(paths)).await?;
-        expect(&cloud.on(1, "meshctl trunks list")?, &["fra1 fra1-2 ams1 ams1-2"])?;
+        // This NAT keeps the second member from its own host's apps, and it must take a call at once.
         let local = SocketAddr::new(CARRIER.parse()?, 5062);
         let caller = Sipp::caller("caller", local, "203.0.113.4:5102".parse()?, NUMBER, 1);
         let outcome = caller.start(cloud.dir())?.finish(TIMEOUT).await?;
         let why = "cat caller.errors; journalctl -u pop-node@2";
         ensure!(outcome.successful == 1, "{}", cloud.on(4, why)?);
+        cloud.on(4, "meshctl sites list | grep '4 of 4 .* ams1 ams1-2 fra1 fra1-2'")?;
+        expect(&cloud.on(1, "meshctl trunks list")?, &["fra1 fra1-2 ams1 ams1-2"])?;
         expect(&cloud.on(4, "meshctl up")?, &["nothing had to be restarted"])?;
         expect(&cloud.on(4, "meshctl up --members 1")?, &["ams1-2 no longer runs"])?;
         cloud.refused(4, "systemctl is-active pop-node@2").map(drop)
