@@ -11,6 +11,7 @@ use proto::control::{Transport, Trunk};
 
 use super::{PEER, POP, TIMEOUT, cpu_time, figure, isolate, pop, start_mesh};
 use crate::bench::Target::{AtLeast, AtMost, Informational};
+use crate::bench::earlier::{RATIO_MAX, Turns};
 use crate::bench::{Table, percentile};
 use crate::peers::asterisk;
 use crate::peers::config::Values;
@@ -23,6 +24,8 @@ const CALLEE: SocketAddr = SocketAddr::new(CARRIER, 5070);
 const HOLD: Duration = Duration::from_millis(500);
 /// Transactions outlive their call by 32 s (RFC 3261 §17).
 const LINGER: Duration = Duration::from_secs(33);
+/// sipp measures in whole milliseconds.
+const ANSWER_NOISE_US: f64 = 500.0;
 
 /// What sipp offers. It slows down when calls lag by 0.3 s, so that the rate of a slower system shows.
 #[derive(Clone, Copy)]
@@ -36,6 +39,7 @@ struct LoadResult {
     rate: f64,
     failed: f64,
     cpu_us_per_call: f64,
+    mean_ms: f64,
     p99_ms: f64,
 }
 
@@ -63,9 +67,14 @@ pub(super) async fn compare_with_earlier(table: &mut Table) -> Result<()> {
         let carried =
             through_pop(&start_pop(programs).await?, Load { calls: 900, rate: 300 }).await?;
         ensure!(carried.failed == 0.0, "{} calls failed", carried.failed);
-        Ok(carried.cpu_us_per_call)
+        Ok(carried)
     };
-    crate::bench::earlier::compare(table, "CPU for a call at 300 a second", weigh).await
+    let turns = Turns::take(weigh).await?;
+    let name = "CPU for a call at 300 a second";
+    turns.report(table, name, |it| it.cpu_us_per_call, |before| before * RATIO_MAX);
+    let name = "… INVITE to 200, mean";
+    turns.report(table, name, |it| it.mean_ms * 1e3, |before| before + ANSWER_NOISE_US);
+    Ok(())
 }
 
 /// The rate that lasts, and what its calls leave behind.
@@ -174,6 +183,7 @@ async fn place_calls(through: IpAddr, pids: &[u32], load: Load) -> Result<LoadRe
         rate: successful / began.elapsed().saturating_sub(HOLD).as_secs_f64(),
         failed: f64::from(load.calls) - successful,
         cpu_us_per_call: (cpu_time(pids)? - before).as_secs_f64() * 1e6 / successful,
+        mean_ms: outcome.response_ms.iter().sum::<f64>() / outcome.response_ms.len() as f64,
         p99_ms: percentile(&outcome.response_ms, 0.99),
     })
 }

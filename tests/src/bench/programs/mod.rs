@@ -16,6 +16,7 @@ use tokio::net::TcpListener;
 use tokio::time::sleep;
 
 use self::crowd::{Crowd, lock, micros};
+use super::earlier::{RATIO_MAX, Turns};
 use super::media::cpu;
 use super::sip::Carriers;
 use super::{Figure, Table, Target, percentile};
@@ -276,5 +277,6 @@ async fn recorded(table: &mut Table, calls: usize) -> Result<()> {
 async fn relay(table: &mut Table, calls: usize) -> Result<()> {
     let name = format!("CPU of the POP a packet, {calls} plain calls");
     let weigh = async |dir: &Path| Stage::start(dir, 0).await?.weigh_packet(IAD, calls).await;
-    super::earlier::compare(table, &name, weigh).await
+    Turns::take(weigh).await?.report(table, &name, |micros| *micros, |before| before * RATIO_MAX);
+    Ok(())
 }
