@@ -30,6 +30,7 @@ use crate::lab::cpu_limit::CpuLimit;
 use crate::lab::desk::bot_services::BotServices;
 use crate::lab::provision::Client;
 use crate::lab::{Mesh, Node, Topology, admin};
+use crate::peers::browser::Engine;
 use crate::process::Signal;
 use crate::screen::Screen;
 
@@ -68,7 +69,9 @@ pub(super) struct RunContext<'a> {
 impl RunContext<'_> {
     /// Begins the drill's shortage of CPU, if it has one. Every runner calls this before its first call.
     pub(super) fn limit_cpu(&self) -> Result<()> {
-        self.cpu_limit.map_or(Ok(()), CpuLimit::begin)
+        // They stand for the agents' computers. A starved browser breaks up its audio, whatever the mesh does.
+        let browsers = [Engine::Chromium, Engine::Firefox].map(Engine::program);
+        self.cpu_limit.map_or(Ok(()), |limit| limit.begin(&browsers))
     }
 }
 

@@ -63,7 +63,12 @@ impl CpuLimit {
         parents.find_map(enter).context(REQUIREMENT)
     }
 
-    pub fn begin(&self) -> Result<()> {
+    /// `exempt` has the names of programs whose running processes leave the group.
+    pub fn begin(&self, exempt: &[&str]) -> Result<()> {
+        self.release(|pid| {
+            let program = fs::read_link(format!("/proc/{pid}/exe"));
+            program.is_ok_and(|path| exempt.iter().any(|name| path.ends_with(name)))
+        });
         let period = PERIOD_US.max(QUOTA_MIN_US / self.cores).ceil();
         let quota = (period * self.cores).ceil();
         match self.version {
@@ -82,6 +87,13 @@ impl CpuLimit {
         Some((100.0 * read("nr_throttled ")? / read("nr_periods ")?).round())
     }
 
+    fn release(&self, is_chosen: impl Fn(&str) -> bool) {
+        let members = Limit::DOCUMENT.read_to_string(&self.group.join("cgroup.procs"));
+        for pid in members.unwrap_or_default().lines().filter(|pid| is_chosen(pid)) {
+            let _gone = fs::write(self.previous.join("cgroup.procs"), pid);
+        }
+    }
+
     fn set(&self, key: &str, value: &str) -> Result<()> {
         let file = self.group.join(key);
         fs::write(&file, value).with_context(|| format!("cannot write {}", file.display()))
@@ -91,10 +103,7 @@ impl CpuLimit {
 impl Drop for CpuLimit {
     fn drop(&mut self) {
         // A child that is still ending would keep the group from being removed.
-        let members = Limit::DOCUMENT.read_to_string(&self.group.join("cgroup.procs"));
-        for pid in members.unwrap_or_default().lines() {
-            let _gone = fs::write(self.previous.join("cgroup.procs"), pid);
-        }
+        self.release(|_| true);
         let _in_use = fs::remove_dir(&self.group);
     }
 }
