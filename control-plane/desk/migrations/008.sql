@@ -100,6 +100,9 @@ ALTER TABLE ticket ADD COLUMN holds TEXT;
 -- The status with which the carrier has rejected an outbound call.
 ALTER TABLE call ADD COLUMN sip_status BIGINT;
 
+-- When desk learned of the call's end.
+ALTER TABLE call ADD COLUMN end_stored_at BIGINT;
+
 -- The files of a replicated desk. A file that was deleted may keep its row, without an upload.
 CREATE TABLE file (id TEXT PRIMARY KEY, upload TEXT, changed_at BIGINT NOT NULL);
 CREATE INDEX file_changed ON file (changed_at);

@@ -72,8 +72,9 @@ async fn a_ticket_whose_end_is_late_is_lost_until_it_comes(site: Site) {
     let webhook = "url = 'http://127.0.0.1:9/'\nevents = ['ticket.ended']";
     site.put("webhook/crm", webhook, Some(super::jobs::SECRET)).await.ok();
     site.receive(&events).await;
-    for (minutes, result) in [(2, Value::Null), (4, json!("lost"))] {
-        maintenance::run_once(&site.desk, MONDAY + minutes * MINUTE).await.unwrap();
+    // The call has ended long ago, as after an outage of desk.
+    for (minutes, result) in [(1, Value::Null), (3, json!("lost"))] {
+        maintenance::run_once(&site.desk, now() + minutes * MINUTE).await.unwrap();
         assert_eq!(site.rows("ticket").await[0]["result"], result);
         let is_announced = site.rows("job").await.iter().any(|job| job["kind"] == "webhook");
         assert_eq!(is_announced, result == "lost");

@@ -1,7 +1,7 @@
 //! Masked messages, and recordings that are split, late or one-sided, in a real store.
 
 use desk_platform::packs::Packs;
-use desk_platform::{HOUR, MINUTE, SECOND, Timestamp, now, rfc3339};
+use desk_platform::{HOUR, MINUTE, SECOND, Timestamp, advance_clock, now, rfc3339};
 use desk_voice::transcripts::schedule::queue_completions;
 use desk_voice::transcripts::utterance::{self, Speaker, Status, Utterance};
 use mesh_storage::recordings::{MARKS, SOUND, name_part};
@@ -18,6 +18,7 @@ on_both!(
     a_slow_upload_is_played_as_far_as_it_is_checked,
     a_card_number_in_two_recordings_is_silenced_in_both,
     a_late_recording_silences_those_that_were_released,
+    a_late_ticket_silences_the_wait_in_a_recording_that_was_released,
     a_recording_of_the_agent_alone_keeps_the_customers_words,
     digits_near_a_missing_utterance_and_their_interpretation_are_silenced,
     a_card_number_in_two_messages_is_masked_in_both,
@@ -43,6 +44,13 @@ struct Call {
 
 impl Call {
     async fn new(site: &Site) -> Self {
+        let (call, events) = Self::unreported(site).await;
+        call.site.receive(&events).await;
+        call
+    }
+
+    /// Also returns the events of the call, which waits in a queue from its 2nd to its 12th second.
+    async fn unreported(site: &Site) -> (Self, Vec<Value>) {
         let place = site.dir.path().join("place");
         std::fs::create_dir(&place).unwrap();
         let key_file = site.dir.path().join("domain.key");
@@ -54,8 +62,7 @@ impl Call {
         let site = site.sibling(&|text| text + &more).await;
         let began = now() - 5 * MINUTE;
         let answer = json!({ "answered_at": rfc3339(began + 12 * SECOND) });
-        site.receive(&call(1, PHONE, began, &answer)).await;
-        Self { site, key, began }
+        (Self { site, key, began }, call(1, PHONE, began, &answer))
     }
 
     fn id(&self, number: u32) -> RecordingId {
@@ -145,6 +152,21 @@ async fn a_card_number_in_two_recordings_is_silenced_in_both(site: Site) {
     }
     call.complete().await;
     assert_eq!([call.play(1).await, call.play(2).await], ["....", "...."]);
+}
+
+async fn a_late_ticket_silences_the_wait_in_a_recording_that_was_released(site: Site) {
+    let (call, events) = Call::unreported(&site).await;
+    let is_of_ticket = |event: &Value| event["type"].as_str().unwrap().starts_with("ticket.");
+    let (ticket, others): (Vec<_>, Vec<_>) = events.into_iter().partition(is_of_ticket);
+    call.site.receive(&others).await;
+    call.upload(1, 0, "..#........#..", true);
+    call.report(1, 3, "inbound").await;
+    advance_clock(3 * MINUTE);
+    call.complete().await;
+    assert_eq!((&*call.play(1).await, call.lines().await.len()), ("..#........#..", 2));
+    call.site.receive(&ticket).await;
+    call.complete().await;
+    assert_eq!((&*call.play(1).await, call.lines().await.len()), ("...........#..", 1));
 }
 
 async fn a_late_recording_silences_those_that_were_released(site: Site) {

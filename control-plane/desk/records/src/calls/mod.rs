@@ -9,7 +9,7 @@ use desk_platform::http::raw_routes;
 use desk_platform::maintenance::Tick;
 use desk_platform::mesh::Time;
 use desk_platform::store::{Db, Lifetime, Restore, Treatment, args};
-use desk_platform::{App, Desk, Timestamp, rfc3339};
+use desk_platform::{App, Desk, Timestamp, now, rfc3339};
 use proto::e164::E164;
 use serde::Deserialize;
 use serde_json::Value;
@@ -62,9 +62,10 @@ fn bound_ms(duration_ms: u64) -> i64 {
     u32::try_from(duration_ms).unwrap_or(u32::MAX).into()
 }
 
+/// After an outage of desk, the end of a call is old when it arrives, and that of its ticket is still on its way.
 async fn mark_lost_tickets(desk: &Desk, db: &mut Db, tick: &Tick) -> Result<()> {
     let sql = "UPDATE ticket SET result = 'lost' WHERE result IS NULL \
-               AND (SELECT ended_at FROM call WHERE call.id = ticket.call_id) < $1 \
+               AND (SELECT COALESCE(end_stored_at, ended_at) FROM call WHERE call.id = ticket.call_id) < $1 \
                RETURNING id AS ticket, call_id, queue, result, agent";
     for ended in db.all::<TicketEnded>(sql, args![tick.now - TICKET_DELAY]).await? {
         publish(desk, db, ended).await?;
@@ -197,6 +198,7 @@ pub async fn store_call(
     }
     let had_ended = known.is_some_and(|(_, source)| source >= Source::ProgramEnd as i64);
     if source as i64 >= Source::ProgramEnd as i64 && !had_ended {
+        db.run("UPDATE call SET end_stored_at = $2 WHERE id = $1", args![call_id, now()]).await?;
         publish(desk, db, CallEnded { call_id: call_id.clone(), contact_id: contact.clone() })
             .await?;
     }

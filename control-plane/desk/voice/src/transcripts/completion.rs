@@ -254,14 +254,19 @@ impl Completion<'_> {
         let RecordingRow { started_at, has_customer, .. } = *row;
         let (mut recording, mut channels) =
             spawn_blocking(move || Recording::new(merged, started_at, has_customer)).await?;
-        let known = self.load().await?;
+        let mut known = self.load().await?;
         let sql = "SELECT id FROM recording WHERE id = $1 AND is_misaligned = 0";
         let aligned: Option<String> =
             self.desk.store.read().await?.one(sql, args![&row.id]).await?;
         let customer = channels.iter_mut().find(|channel| channel.is_customer);
         if let Some(customer) = customer.filter(|_| !self.transcribes_waiting && aligned.is_some())
         {
-            waits::silence(&mut recording, customer, &self.tickets, &known);
+            let private = waits::silence(&mut recording, customer, &self.tickets, &mut known);
+            let mut db = self.desk.store.write().await?;
+            for utterance in private {
+                db.run("DELETE FROM utterance WHERE id = $1", args![utterance.id]).await?;
+            }
+            db.commit().await?;
         }
         let kept = self.remove_unreliable(&row.id, &recording, known).await?;
         let waits = Vec::from_iter(self.tickets.iter().filter_map(Ticket::wait));

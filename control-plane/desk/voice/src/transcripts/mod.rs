@@ -76,6 +76,10 @@ async fn reopen_for_call(_: &Desk, db: &mut Db, call: &CallCreated) -> Result<()
 
 async fn open_for_ticket(desk: &Desk, db: &mut Db, ticket: &CallTicketReported) -> Result<()> {
     if desk.config.engines.transcription.is_some() {
+        // A recording that was released before desk knew of the ticket may have speech in the queue.
+        let sql = "UPDATE recording SET is_unchecked = 1 WHERE call_id = $1 AND place = 'mesh' \
+            AND started_at IS NOT NULL AND EXISTS (SELECT 1 FROM transcript WHERE id = $1 AND state = 'complete')";
+        db.run(sql, args![&ticket.call_id]).await?;
         open(desk, db, &ticket.call_id, ticket.is_start).await?;
         schedule::wake(desk, db);
     }

@@ -124,15 +124,26 @@ fn find_private(tickets: &[Ticket], known: &[Utterance]) -> Vec<Span> {
 }
 
 /// Does nothing if the times do not fit the recording, because that would erase speech with an agent.
+///
+/// Takes the utterances out of `known` that it has silenced, and returns them. They were transcribed before their
+/// ticket was known.
 pub(super) fn silence(
     recording: &mut Recording,
     customer: &mut Channel,
     tickets: &[Ticket],
-    known: &[Utterance],
-) {
-    if recording.agrees_with(known) {
-        recording.silence_waits(customer, &find_private(tickets, known));
+    known: &mut Vec<Utterance>,
+) -> Vec<Utterance> {
+    if !recording.agrees_with(known) {
+        return Vec::new();
     }
+    let private = find_private(tickets, known);
+    recording.silence_waits(customer, &private);
+    let is_private = |it: &mut Utterance| {
+        let covers =
+            |span: &Span| span.start <= it.started_at && it.ended_at + TOLERANCE <= span.end;
+        it.speaker == Speaker::Customer && recording.covers(it) && private.iter().any(covers)
+    };
+    known.extract_if(.., is_private).collect()
 }
 
 #[cfg(test)]
@@ -180,7 +191,7 @@ mod tests {
         let format = Format { encoding: Encoding::Narrow, channels: 1 };
         let merged = Merged { format, samples, length_ms: 60_000, gaps: Vec::new(), has_end: true };
         let (mut recording, mut channels) = Recording::new(merged, at(0), true);
-        silence(&mut recording, &mut channels[0], tickets, &utterances(known));
+        silence(&mut recording, &mut channels[0], tickets, &mut utterances(known));
         let seconds = (0..).zip(recording.merged.samples.chunks(8_000));
         seconds.filter(|(_, samples)| !samples.contains(&0)).map(|(second, _)| second).collect()
     }
