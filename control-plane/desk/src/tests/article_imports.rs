@@ -83,6 +83,8 @@ async fn html_becomes_markdown_and_titles_become_names(site: Site) {
     assert_eq!(read(&site, "ruckgabe", "text").await, json!([text]));
     assert_eq!(import(&site, "", &file).await.ok()["updated"], 3);
     assert!(site.rows("article").await.iter().any(|row| row["text"] == "if a < b"));
+    import(&site, "", "name,title,body\nOur shops,Our shops,Two").await.ok();
+    assert_eq!(read(&site, "our-shops", "text").await, json!(["Two"]));
 }
 
 async fn a_bad_row_is_named_and_nothing_is_imported(site: Site) {

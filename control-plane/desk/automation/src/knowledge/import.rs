@@ -290,7 +290,9 @@ impl Planner {
                 self.default_language.clone()
             }
         };
-        let given = row.get(ArticleField::Name);
+        // Zendesk's exports repeat the title as the name.
+        let is_title = |it: &str| it == input.title && check_name("name", it).is_err();
+        let given = row.get(ArticleField::Name).filter(|it| !is_title(it));
         let name = given.map_or_else(|| name_from(&input.title), str::to_owned);
         check_name("name", &name)?;
         let key = (name.clone(), language.clone());
@@ -316,7 +318,7 @@ impl Planner {
         input.version = Some(stored.as_ref().map_or(0, |old| old.version));
         self.check_publication(row, &name, &mut input);
         let change = Change { name, language, input, stored };
-        self.check_replacement(row, &change)?;
+        self.check_replacement(row, &change, given.is_some())?;
         if let Some(own) = change.input.purpose {
             let (first, line) =
                 *self.purposes.entry(change.name.clone()).or_insert((own, row.line));
@@ -346,13 +348,18 @@ impl Planner {
     }
 
     /// Keeps a row from overwriting an unrelated article, or from becoming public unnoticed.
-    fn check_replacement(&self, row: &mut Row<'_, ArticleField>, change: &Change) -> Result<()> {
+    fn check_replacement(
+        &self,
+        row: &mut Row<'_, ArticleField>,
+        change: &Change,
+        is_named: bool,
+    ) -> Result<()> {
         let Change { name, input, stored, .. } = change;
         // Unrelated files count their rows with the same numbers.
         let is_number = name.bytes().all(|byte| byte.is_ascii_digit());
         if stored.as_ref().is_some_and(|old| old.title != input.title) {
             ensure!(
-                !is_number && row.get(ArticleField::Name).is_some(),
+                !is_number && is_named,
                 "the article {name} has another title: give the row a name that is not a number"
             );
             row.notes.push("it replaces an article with another title");

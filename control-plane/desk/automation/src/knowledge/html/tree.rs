@@ -125,10 +125,12 @@ impl Builder {
         {
             self.close(names, boundaries);
         }
-        if is_self_closing || is_one_of(&element.name, VOIDS) || self.open.len() >= DEPTH_MAX {
+        if is_self_closing || is_one_of(&element.name, VOIDS) {
             self.append(Node::Element(element));
-        } else {
+        } else if self.open.len() < DEPTH_MAX {
             self.open.push(element);
+        } else if is_block(&element.name) {
+            self.append(Node::Text(" ".to_owned()));
         }
     }
 }

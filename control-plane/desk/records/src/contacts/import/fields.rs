@@ -95,7 +95,7 @@ static PHONE: Vocabulary = words(
     "phone telephone tel mobile mob cell cellular msisdn contactnumber contactno telefon handy mobil rufnummer \
      festnetz teléfono móvil celular portable telefone telemóvel cellulare telefoon mobiel gsm телефон \
      мобильный 电话 電話 手机 手機 座机 携帯 전화 휴대폰 휴대전화 핸드폰 هاتف الهاتف جوال الجوال telepon \
-     ponsel hp điệnthoại sđt โทรศัพท์ เบอร์โทร",
+     代表電話 ponsel hp điệnthoại sđt โทรศัพท์ เบอร์โทร",
 );
 static EMAIL: Vocabulary = words(
     "email mail correo courriel почта 邮箱 邮件 郵箱 電子郵件 電子信箱 電郵 メール eメール 이메일 메일 emel อีเมล \
@@ -115,8 +115,9 @@ static COUNTRY_QUALIFIERS: Vocabulary = words(
     "region code address default mailing billing business home other geschäftlich privat weiteres \
      地区 地址 商务 住宅 其他 地區 商務 住家 地域 会社 自宅 その他 지역 주소 근무지 집 기타",
 );
-/// Outlook's switchboard and post office boxes, which have the words of a number or an e-mail address.
-static OTHER: Vocabulary = words("单位主要电话 商务地址邮箱 住宅地址邮箱 其他地址邮箱");
+/// Outlook's switchboards and post office boxes, which have the words of a number or an e-mail address.
+static OTHER: Vocabulary =
+    words("单位主要电话 会社代表電話 商务地址邮箱 住宅地址邮箱 其他地址邮箱");
 static PLACES: [Vocabulary; 2] =
     [words("business geschäftlich 商务 商務 会社 근무"), words("home privat 住宅 住家 自宅 집")];
 static LABEL: Vocabulary = words("label type typ tipo 类型 類型 种类 種類 유형");
