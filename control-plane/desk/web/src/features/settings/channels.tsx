@@ -189,6 +189,7 @@ export function Channels() {
     },
     name: { chat: "web", email: "mail" }[name] ?? name,
     title: kindName(name),
+    proposal: kindName(name),
     icon: iconOf(name),
   }));
   return (

@@ -18,7 +18,8 @@ export interface Row {
 }
 
 /** Something to begin a new object with. */
-export interface Starter extends Pick<EditorProps, "kind" | "name" | "preset" | "initial"> {
+export interface Starter
+  extends Pick<EditorProps, "kind" | "name" | "proposal" | "preset" | "initial"> {
   id: string;
   title: string;
   icon?: IconName;

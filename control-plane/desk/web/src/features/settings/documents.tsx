@@ -10,7 +10,7 @@ import { FlowChat, FlowChatButton } from "./bot/flow-chat";
 import { peek } from "./channels";
 import { Collection, type Row, type Starter } from "./collection";
 import { FlowDiagram } from "./diagram/flow";
-import { type Kind, usePresets } from "./editor/backends";
+import { asNamed, type Kind, usePresets } from "./editor/backends";
 import { Editor } from "./editor/editor";
 import { useOptions } from "./form/sources";
 import { type Message, t } from "./language";
@@ -40,6 +40,7 @@ export function useStarters(kind: Kind, titleOf = presetTitle): Starter[] | unde
     name,
     preset: text,
     title: titleOf(name),
+    proposal: asNamed(kind) && titleOf(name),
   }));
 }
 

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { Button, Card, type Columns, Command, Dialog, dialog, Status } from "ui";
-import { ONCE, Problem, useAction } from "ui/query";
+import { LIVE, ONCE, Problem, useAction } from "ui/query";
 import { loadMe, request, type Schemas, useQuery } from "../api";
 import { Check, Field, FormDialog, openConfirmation, type Values } from "../form";
 import { nearMoment } from "../format";
@@ -88,7 +88,7 @@ const isMembership = (skill: string) => skill.startsWith(MEMBER_SKILL);
 
 /** Returns the user's own skills, and then all others. */
 function useSkills(levels: Record<string, number>) {
-  const { skills = [], queues = [] } = useQuery("GET /v1/centre", {}, ONCE).data ?? {};
+  const { skills = [], queues = [] } = useQuery("GET /v1/centre", {}, LIVE).data ?? {};
   const isInUse = (skill: string) =>
     !isMembership(skill) || queues.some(({ name }) => skill === MEMBER_SKILL + name);
   return [...new Set([...Object.keys(levels), ...skills.filter(isInUse), ...LANGUAGE_SKILLS])];

@@ -8,6 +8,7 @@ import { navigate } from "ui/router";
 import { request, useQuery } from "../../../platform/api";
 import { DangerButton } from "../../../platform/form";
 import { isEnter } from "../../../platform/keys";
+import { language } from "../../../platform/language";
 import { displayName } from "../../../platform/names";
 import { Failure, Page, useTitle } from "../../../platform/page";
 import { FormContext, Labelled } from "../form/context";
@@ -41,6 +42,8 @@ export interface EditorProps {
   name: string;
   /** The title of a new object. Without it, `name` is the id. */
   newTitle?: string;
+  /** The name of a new object, in place of its id, for those who do not read English. */
+  proposal?: string;
   /** Default: the name. */
   title?: string;
   /** What it begins with if nothing is stored: a text, and values that replace those in it. */
@@ -237,12 +240,18 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
   const { kind, opened, parent, newTitle, fitsBody, Body = Sections } = props;
   const isPlain = fitsBody?.(opened.draft.values);
   const origin = newTitle ? `new ${newTitle}` : props.name;
-  const [typedName, setTypedName] = useState(() => keptName(kind, origin) ?? props.name);
+  const proposal = language === "en" ? undefined : props.proposal;
+  const [typedName, setTypedName] = useState(
+    () => keptName(kind, origin) ?? proposal ?? props.name,
+  );
   const [typedSecrets, setTypedSecrets] = useState<string[]>([]);
   const named = asNamed(kind);
   const { ids = [] } = opened;
   const typed = typedName.trim();
-  const name = newTitle ? typed && (named ? newId(named, typed, ids) : typed) : props.name;
+  const name = newTitle
+    ? typed &&
+      (named ? newId(named, typed === proposal ? props.name : typed, ids, props.name) : typed)
+    : props.name;
   const isTaken = Boolean(newTitle && named && findByName(named, typed, ids));
   const lacksName = newTitle && (!name || isTaken);
   const saveRest = async (id: string) => {

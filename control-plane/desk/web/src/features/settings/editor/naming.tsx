@@ -12,8 +12,11 @@ export const NAME_CHARS_MAX = 100;
 export const findByName = (kind: NameKind, name: string, ids: string[]) =>
   ids.find((id) => displayName(kind, id) === name);
 
-/** The id of a deleted object stays with its name, or reports would add the two up. */
-export function newId(kind: NameKind, name: string, ids: string[]) {
+/**
+ * The id of a deleted object stays with its name, or reports would add the two up. A name that is
+ * not in ASCII gets the `proposed` id of its preset, to which other presets may refer.
+ */
+export function newId(kind: NameKind, name: string, ids: string[], proposed = "") {
   const reserved = Object.entries(displayNames.value).flatMap(([key, own]) =>
     key.startsWith(`${kind}/`) && own !== name ? key.slice(kind.length + 1) : [],
   );
@@ -21,7 +24,9 @@ export function newId(kind: NameKind, name: string, ids: string[]) {
   const isSame = (id: string, other: string) =>
     other === id || (kind === "menu" && other.endsWith(`-${id}`));
   const prefix = kind === "do_not_call_list" ? "list" : kind;
-  return freeId(name, prefix, (id) => [...ids, ...reserved].some((other) => isSame(id, other)));
+  return freeId((/[^ -~]/.test(name) && proposed) || name, prefix, (id) =>
+    [...ids, ...reserved].some((other) => isSame(id, other)),
+  );
 }
 
 export async function storeName(kind: NameKind, id: string, name: string) {

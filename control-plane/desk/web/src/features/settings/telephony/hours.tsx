@@ -107,6 +107,7 @@ export function HoursPage() {
                 id: "calendar",
                 kind: "calendar",
                 name: "office",
+                proposal: t("Opening hours"),
                 title: t("New opening hours"),
                 initial,
               },
