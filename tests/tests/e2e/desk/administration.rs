@@ -81,14 +81,15 @@ fn an_administrator_routes_a_number_through_a_new_menu_without_a_shell() {
         ensure!(report["total"]["abandoned"] == 0, "{report}");
         await_ticket(&scene, "billing").await?;
         undo_the_holiday(&page, &api).await?;
-        visit(&page, "desk-numbers", "/settings/numbers", r"Yours\s+acme-main-line").await?;
+        visit(&page, "desk-numbers", "/settings/numbers", r"Yours\s+Main line").await?;
         undo_the_menu_of_a_number(&page).await?;
         go(&page, "/start").await?;
         shows(&page, "5 of 10 done").await?;
 
         let other = open(&browser, &desk.link().await?).await?;
         save_at_once(&page, &other, &api).await?;
-        screen_calls(&other, &api).await
+        screen_calls(&other, &api).await?;
+        super::names::work_in_chinese(&other, &browser, &api).await
     });
 }
 
@@ -107,6 +108,7 @@ pub(crate) async fn add_a_skill_and_a_queue(page: &Page) -> Result<()> {
     go(page, "/start").await?;
     page.click("[data-item=queues] a").await?;
     fill(page, "[name=name]", "billing").await?;
+    page.click(".form-section summary").await?;
     fill(page, "[name='steps.0.skills'] > select.add", "new:").await?;
     submit(page, "new-skill", &[("name", "refunds")]).await?;
     page.wait_for("!document.querySelector('dialog')").await?;
@@ -209,9 +211,9 @@ async fn undo_the_menu_of_a_number(page: &Page) -> Result<()> {
     shows(page, &format!(r"\{NUMBER}\s+Yours\s+acme-line")).await?;
     page.wait_for("!document.querySelector('dialog')").await?;
     page.run(&button("Versions")).await?;
-    shows(page, r"Phone menu\s+Changes from “acme-line” to “acme-main-line”").await?;
+    shows(page, r"Phone menu\s+Changes from “acme-line” to “Main line”").await?;
     click(page, "Restore this version").await?;
-    shows(page, &format!(r"\{NUMBER}\s+Yours\s+acme-main-line")).await
+    shows(page, &format!(r"\{NUMBER}\s+Yours\s+Main line")).await
 }
 
 async fn build_the_menu(page: &Page, prompt: &[u8]) -> Result<()> {
@@ -332,7 +334,7 @@ async fn call_on_a_holiday(page: &Page, scene: &Scene) -> Result<()> {
         .await
 }
 
-async fn text_of(api: &Api, name: &str) -> Result<String> {
+pub(super) async fn text_of(api: &Api, name: &str) -> Result<String> {
     let all = api.get("/v1/telephony").await?;
     let found = all["objects"].as_array().into_iter().flatten().find(|it| it["name"] == name);
     Ok(found.and_then(|it| it["text"].as_str()).context(name.to_owned())?.to_owned())

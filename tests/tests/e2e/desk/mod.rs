@@ -26,6 +26,7 @@ mod live;
 mod logins;
 mod mail;
 mod message_kinds;
+mod names;
 mod notifications;
 mod operation;
 pub(crate) mod page;

@@ -56,7 +56,7 @@ async fn write_a_macro_and_an_article(page: &Page, api: &Api) -> Result<()> {
     ensure!(article["category"] == "Bills" && article["is_published"] == true, "{article}");
 
     // A title that another article has must not become that one's translation.
-    for (title, name) in [("Pay", "pay-2"), ("如何退货", "[0-9a-f]{8}")] {
+    for (title, name) in [("Pay", "pay-2"), ("如何退货", "article-[0-9a-f]{8}")] {
         go(page, "/knowledge").await?;
         click(page, "New article").await?;
         page.click("dialog [name=purpose][value=internal]").await?;

@@ -58,7 +58,7 @@ pub(super) async fn publish_a_menu(Company { administrator: page, .. }: &Company
     submit(page, "week-number", &[("number", NUMBER)]).await?;
     page.wait_for("!document.querySelector('dialog')").await?;
     open(page, "/settings/numbers").await?;
-    shows(page, r"Yours\s+main-shop").await
+    shows(page, r"Yours\s+Shop").await
 }
 
 pub(super) async fn add_a_mailbox_and_a_widget(company: &Company) -> Result<()> {
