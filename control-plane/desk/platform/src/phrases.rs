@@ -1,91 +1,93 @@
 //! Finds phrases in a text, whatever their case, accents and punctuation.
 
+use std::cmp::Ordering;
 use std::ops::Range;
 
 use anyhow::Result;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::words::{is_unspaced, words};
+use crate::words::begins_with;
+pub use crate::words::{Token, tokens};
 
-/// A word, or one character of a script without spaces.
-pub struct Token {
-    pub bytes: Range<usize>,
-    pub folded: String,
-}
-
-/// Korean has spaces, but joins particles to its nouns.
-const fn stands_alone(c: char) -> bool {
-    is_unspaced(c) || matches!(c, '〇' | '\u{ac00}'..='\u{d7a3}')
-}
-
-pub fn tokens(text: &str) -> Vec<Token> {
-    let is_mark = |c: char| matches!(c, '\u{300}'..='\u{36f}' | '\u{94d}' | '\'' | '’');
-    let mut ranges = Vec::<Range<usize>>::new();
-    let mut is_open = false;
-    for (at, c) in text.char_indices() {
-        let end = at + c.len_utf8();
-        let joins = !stands_alone(c) && (c.is_alphanumeric() || (is_open && is_mark(c)));
-        match ranges.last_mut() {
-            Some(last) if is_open && joins => last.end = end,
-            _ if joins || stands_alone(c) => ranges.push(at..end),
-            _ => {}
-        }
-        is_open = joins;
-    }
-    let fold = |word: &str| match word.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-        true => word.to_ascii_lowercase(),
-        false => words(word, false).concat(),
-    };
-    let token = |bytes: Range<usize>| Token { folded: fold(&text[bytes.clone()]), bytes };
-    ranges.into_iter().map(token).collect()
-}
-
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize, JsonSchema)]
+/// Two are equal if their texts are.
+#[derive(Clone, Deserialize, JsonSchema)]
 #[serde(try_from = "String")]
 #[schemars(with = "String")]
 pub struct Phrase {
     pub text: String,
-    folded: Vec<String>,
+    tokens: Vec<Token>,
+}
+
+impl PartialEq for Phrase {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
+    }
+}
+
+impl Eq for Phrase {}
+
+impl PartialOrd for Phrase {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Phrase {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.text.cmp(&other.text)
+    }
 }
 
 impl TryFrom<String> for Phrase {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let folded = Vec::from_iter(tokens(&text).into_iter().map(|token| token.folded));
-        match (1..=20).contains(&folded.len()) {
-            true => Ok(Self { text, folded }),
+        let mut tokens = tokens(&text);
+        // The packs of all languages apply at once, and the Vietnamese "nợ" is not the English "no".
+        if let [word] = tokens.as_mut_slice() {
+            word.insist_on_marks();
+        }
+        match (1..=20).contains(&tokens.len()) {
+            true => Ok(Self { text, tokens }),
             false => Err("a phrase has 1 to 20 words"),
         }
     }
 }
 
+fn bytes_of(tokens: &[Token]) -> Option<Range<usize>> {
+    Some(tokens.first()?.bytes.start..tokens.last()?.bytes.end)
+}
+
 impl Phrase {
     /// Returns the indices of the tokens of each occurrence.
     pub fn find<'a>(&'a self, text: &'a [Token]) -> impl Iterator<Item = Range<usize>> + 'a {
-        let windows = text.windows(self.folded.len()).enumerate();
-        windows
-            .filter(|(_, part)| part.iter().map(|token| &token.folded).eq(&self.folded))
-            .map(|(at, part)| at..at + part.len())
+        let windows = text.windows(self.tokens.len()).enumerate();
+        windows.filter(|(_, part)| self.begins(part)).map(|(at, part)| at..at + part.len())
     }
 
     /// Returns the bytes of each occurrence.
     pub fn locate<'a>(&'a self, text: &'a [Token]) -> impl Iterator<Item = Range<usize>> + 'a {
-        self.find(text)
-            .filter_map(|at| Some(text.get(at.start)?.bytes.start..text.get(at.end - 1)?.bytes.end))
+        self.find(text).filter_map(|at| bytes_of(text.get(at)?))
+    }
+
+    /// Leaves out the occurrences with an attached word, which a replacement would lose.
+    pub fn locate_bare<'a>(&'a self, text: &'a [Token]) -> impl Iterator<Item = Range<usize>> + 'a {
+        let is_bare = |part: &&[Token]| part.iter().zip(&self.tokens).all(|(it, own)| it.is(own));
+        text.windows(self.tokens.len()).filter(is_bare).filter_map(bytes_of)
     }
 
     pub fn begins(&self, text: &[Token]) -> bool {
-        text.iter().take(self.folded.len()).map(|token| &token.folded).eq(&self.folded)
+        begins_with(text, &self.tokens)
     }
 
+    /// An index by this word is looked up with each of [`Token::forms`].
     pub fn first_word(&self) -> &str {
-        self.folded.first().map_or("", String::as_str)
+        self.tokens.first().map_or("", |token| &token.folded)
     }
 
     pub const fn word_count(&self) -> usize {
-        self.folded.len()
+        self.tokens.len()
     }
 
     pub fn is_in(&self, text: &[Token]) -> bool {
@@ -93,7 +95,7 @@ impl Phrase {
     }
 
     pub fn is(&self, token: &Token) -> bool {
-        matches!(self.folded.as_slice(), [word] if *word == token.folded)
+        matches!(self.tokens.as_slice(), [word] if word.is(token))
     }
 }
 

@@ -7,6 +7,7 @@ use super::site::Site;
 on_both!(
     only_published_articles_are_readable,
     a_search_confirms_no_word_of_a_text_that_its_reader_cannot_open,
+    a_search_finds_the_spellings_of_each_language,
     an_article_carries_no_script_and_no_foreign_image,
     pages_have_the_name_and_the_chat_and_the_widget_begins_with_five_articles,
 );
@@ -108,6 +109,25 @@ async fn a_search_confirms_no_word_of_a_text_that_its_reader_cannot_open(site: S
     assert_eq!(search_pages().await, before.0);
     put(&site, "a/de", json!({ "text": "Fusion", "is_published": true })).await;
     assert!(search_pages().await[0].contains("/help/en/a"));
+}
+
+async fn a_search_finds_the_spellings_of_each_language(site: Site) {
+    for (language, title, query) in [
+        ("it", "Stato dell'ordine", "ordine"),
+        ("fr", "Annulation", "l’annulation"),
+        ("tr", "Kırık ürün", "KIRIK"),
+        ("ar", "استرجاع فاتورة", "بالفاتوره"),
+        ("he", "זמני המשלוח", "למשלוח"),
+        ("vi", "Đổi hàng", "doi"),
+        ("id", "Cek resi", "resinya"),
+        ("th", "วิธีขอคืนเงิน", "คืนเงิน"),
+    ] {
+        let article = json!({ "title": title, "is_published": true });
+        put(&site, &format!("in-{language}/{language}"), article).await;
+        let query = String::from_iter(query.bytes().map(|byte| format!("%{byte:02X}")));
+        let page = site.anybody.ask(&format!("GET /help/{language}?q={query}")).await;
+        page.refused(200, &format!("/help/{language}/in-{language}"));
+    }
 }
 
 async fn an_article_carries_no_script_and_no_foreign_image(site: Site) {

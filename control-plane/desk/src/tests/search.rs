@@ -19,6 +19,7 @@ on_both!(
     an_erased_word_is_gone_on_every_instance_and_after_a_restore,
     expired_and_masked_words_leave_the_index,
     old_data_and_the_writes_of_an_older_desk_are_indexed,
+    words_that_an_older_release_has_folded_are_indexed_again,
     a_new_message_is_indexed_without_reading_its_conversation,
     results_come_in_pages_and_a_damaged_row_hides_no_other,
     texts_beyond_the_first_page_are_read,
@@ -420,6 +421,27 @@ async fn old_data_and_the_writes_of_an_older_desk_are_indexed(site: Site) {
     advance_clock(2 * MINUTE);
     assert!(!is_complete().await);
     assert_eq!(finding(&site).await.0, health::Level::Warning);
+}
+
+async fn words_that_an_older_release_has_folded_are_indexed_again(site: Site) {
+    prepare(&site).await;
+    let id = site.contact(json!({ "name": "Lê Văn Đức", "company": "مؤسسة الهدى" })).await;
+    index(&site).await;
+    site.sql("UPDATE search_index SET bloom = '', stamp = 1, sequence = sequence + 1").await;
+    site.sql("DELETE FROM term").await;
+    site.sql(&format!("INSERT INTO term (id) VALUES ('{:022}{id}')", 0)).await;
+    advance_clock(SECOND);
+    let by_company =
+        async || site.api.items("/v1/contacts?company=%D8%A7%D9%84%D9%87%D8%AF%D9%8A").await;
+    assert_eq!((kinds(&site.api, "", "duc").await.as_str(), by_company().await.len()), ("", 0));
+    sweep(&site.desk).await.unwrap();
+    index(&site).await;
+    desk_records::contacts::upgrade::refold(&site.desk).await.unwrap();
+    assert_eq!(
+        (kinds(&site.api, "", "duc").await.as_str(), by_company().await.len()),
+        ("contact", 1)
+    );
+    assert_eq!(site.rows("term").await.len(), 6, "five words and the whole name");
 }
 
 async fn a_new_message_is_indexed_without_reading_its_conversation(site: Site) {

@@ -200,7 +200,7 @@ pub(crate) fn with_ascii_digits(text: &str) -> String {
 
 /// Returns the choice that the first line of a text names, by one of its labels or else by its number.
 pub(crate) fn read_choice(text: &str, labels: &[Vec<&str>]) -> Option<usize> {
-    let read = |text: &str| words(&with_ascii_digits(text), false);
+    let read = |text: &str| words(text, false);
     let said = Some(read(text.lines().next()?)).filter(|said| !said.is_empty())?;
     let by_label = labels.iter().position(|labels| labels.iter().any(|label| read(label) == said));
     by_label.or_else(|| (0..labels.len()).find(|index| said == [(index + 1).to_string()]))

@@ -11,7 +11,7 @@ use desk_platform::jobs::{self, Job};
 use desk_platform::maintenance::restored_at;
 use desk_platform::names::{self, Names, Renamed};
 use desk_platform::store::{self, Db, args};
-use desk_platform::words::{has_phrase, words};
+use desk_platform::words::{has_phrase, tokens};
 use desk_platform::{App, Desk, MINUTE, Timestamp, template};
 use desk_records::conversations::channel::EMAIL;
 use desk_records::conversations::events::{ConversationClosed, MessageFiled, ResponseOverdue};
@@ -91,8 +91,8 @@ async fn start_all(
     mut row: Row,
     event: Event<'_>,
 ) -> Result<()> {
-    let subject = LazyLock::new(|| words(event.subject, false));
-    let text = LazyLock::new(|| words(event.text, false));
+    let subject = LazyLock::new(|| tokens(event.subject));
+    let text = LazyLock::new(|| tokens(event.text));
     let mut label_ids = None;
     for rule in rules {
         let Flow { filter, sender, .. } = &rule.flow;

@@ -161,7 +161,10 @@ fn prefer_first_choice(columns: &mut [Column<ArticleField>], field: ArticleField
 
 /// The same title always gives the same name, so that an import can be repeated.
 fn name_from(title: &str) -> String {
-    let folded = fold(title);
+    // 0.4.0 did not fold these, and the articles that it has imported keep their names.
+    let is_lost =
+        |c: char| "ÆæÐðĐđıŁłØøŒœ".contains(c) || (('٠'..='๙').contains(&c) && c.is_numeric());
+    let folded = fold(&title.replace(is_lost, "þ"));
     let words = folded.split(|c: char| !c.is_ascii_alphanumeric()).filter(|it| !it.is_empty());
     let slug = Vec::from_iter(words).join("-");
     let has_lost_letters = folded.contains(|c: char| c.is_alphanumeric() && !c.is_ascii());

@@ -62,11 +62,15 @@ impl Index {
         let rarity = |matching: f32| ((count - matching + 0.5) / (matching + 0.5)).ln_1p();
         // As if it had one more unknown term, so that a single character is no full match.
         let mut total = if terms::is_unspaced(query) { rarity(0.0) } else { f32::MIN_POSITIVE };
-        for term in terms(query) {
+        let look_up = |term: String| {
             let found = self.postings.get(&term).map_or(&[][..], Vec::as_slice);
             let passages = found.iter().filter_map(|index| self.passages.get(*index));
-            let matching = passages.filter(is_readable).count() as f32;
-            let weight = rarity(matching) * terms::weight(&term, matching > 0.0);
+            (passages.filter(is_readable).count(), term, found)
+        };
+        for forms in terms::by_word(query) {
+            let commonest = forms.into_iter().map(look_up).max_by_key(|(matching, ..)| *matching);
+            let Some((matching, term, found)) = commonest else { continue };
+            let weight = rarity(matching as f32) * terms::weight(&term, matching > 0);
             total += weight;
             for passage in found {
                 scores.get_mut(*passage).into_iter().for_each(|score| *score += weight);

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use desk_platform::words::{fold, words};
+use desk_platform::words::{fold, without_article, word_forms};
 
 /// Words that begin alike count as one, which serves as stemming in most languages.
 const STEM_CHARS: usize = 5;
@@ -50,8 +50,7 @@ const fn script(c: char) -> Script {
 fn stem(word: String) -> String {
     match word.contains(|c: char| c.is_ascii_digit()) {
         true => word,
-        // Arabic joins its article to the noun.
-        false => word.strip_prefix("ال").unwrap_or(&word).chars().take(STEM_CHARS).collect(),
+        false => without_article(&word).chars().take(STEM_CHARS).collect(),
     }
 }
 
@@ -60,7 +59,13 @@ fn runs(letters: &[char], length: usize) -> impl Iterator<Item = String> {
 }
 
 pub(super) fn terms(text: &str) -> BTreeSet<String> {
-    let mut terms = BTreeSet::new();
+    by_word(text).into_iter().flatten().collect()
+}
+
+/// Returns the terms of each word. It has several if something may be attached to it, as in "d'expédition".
+pub(super) fn by_word(text: &str) -> BTreeSet<BTreeSet<String>> {
+    let mut words = BTreeSet::<BTreeSet<String>>::new();
+    let mut terms = BTreeSet::<String>::new();
     let letters = Vec::from_iter(text.chars());
     for part in letters.chunk_by(|left, right| script(*left) == script(*right)) {
         let text = String::from_iter(part);
@@ -78,10 +83,14 @@ pub(super) fn terms(text: &str) -> BTreeSet<String> {
                     terms.extend(runs(&Vec::from_iter(part.chars()), 3));
                 }
             }
-            _ => terms.extend(words(&text, false).into_iter().map(stem)),
+            _ => {
+                let stems = |forms: Vec<String>| BTreeSet::from_iter(forms.into_iter().map(stem));
+                words.extend(word_forms(&text).into_iter().map(stems));
+            }
         }
     }
-    terms
+    words.extend(terms.into_iter().map(|term| BTreeSet::from([term])));
+    words
 }
 
 /// Returns whether a text has more characters of languages without spaces than other words.

@@ -104,8 +104,8 @@ impl CommandIndex {
 
     /// Returns the commands at the start, and the number of tokens of each.
     fn find<'a>(&'a self, tokens: &'a [Token]) -> impl Iterator<Item = (Command, usize)> + 'a {
-        let phrases =
-            tokens.first().and_then(|first| self.0.get(&first.folded)).into_iter().flatten();
+        let forms = tokens.first().into_iter().flat_map(Token::forms);
+        let phrases = forms.filter_map(|form| self.0.get(form)).flatten();
         phrases.filter(|(_, it)| it.begins(tokens)).map(|(command, it)| (*command, it.word_count()))
     }
 }
@@ -184,7 +184,7 @@ impl Packs {
         let locale = self.locale(language);
         let names = locale.chain().flat_map(|pack| pack.digit_names.iter().zip(DIGITS));
         let places =
-            names.flat_map(|(name, digit)| name.locate(&tokens).map(move |at| (at, digit)));
+            names.flat_map(|(name, digit)| name.locate_bare(&tokens).map(move |at| (at, digit)));
         let text = replace(text, places.collect());
         let words =
             text.split_whitespace().map(|it| it.trim_matches(|c: char| !c.is_alphanumeric()));

@@ -28,26 +28,25 @@ pub(crate) struct Term {
     pub(crate) role: Role,
 }
 
-/// The folded words of each phrase, by its first word.
+/// The phrases by their first word.
 #[derive(Default)]
-pub(crate) struct MaskingWords(HashMap<String, Vec<(Vec<String>, Role)>>);
+pub(crate) struct MaskingWords(HashMap<String, Vec<(Phrase, Role)>>);
 
 impl MaskingWords {
     pub(super) fn add(&mut self, phrases: &[Phrase], role: Role) {
         for phrase in phrases {
-            let words = Vec::from_iter(tokens(&phrase.text).into_iter().map(|token| token.folded));
-            let first = words.first().cloned().unwrap_or_default();
-            self.0.entry(first).or_default().push((words, role));
+            self.0.entry(phrase.first_word().to_owned()).or_default().push((phrase.clone(), role));
         }
     }
 
     /// Returns the longest phrase that begins with the first token, and has no punctuation of a sentence inside.
     fn find_first(&self, text: &str, tokens: &[Token]) -> Option<Term> {
         let first = tokens.first()?;
-        let found = self.0.get(&first.folded)?.iter().filter_map(|(words, role)| {
-            let part = tokens.get(..words.len())?;
+        let phrases = first.forms().filter_map(|form| self.0.get(form)).flatten();
+        let found = phrases.filter_map(|(phrase, role)| {
+            let part = tokens.get(..phrase.word_count())?;
             let bytes = first.bytes.start..part.last()?.bytes.end;
-            let is_match = part.iter().map(|token| &token.folded).eq(words)
+            let is_match = phrase.begins(part)
                 && !text[bytes.clone()].contains(['.', ',', '?', '!', '。', '，']);
             is_match.then_some(Term { bytes, role: *role })
         });

@@ -315,7 +315,8 @@ impl<'a> Locale<'a> {
         let tokens = tokens(text);
         let mut places = Vec::new();
         for (word, mistakes) in self.chain().flat_map(|pack| &pack.vocabulary) {
-            let found = mistakes.iter().chain([word]).flat_map(|phrase| phrase.locate(&tokens));
+            let found =
+                mistakes.iter().chain([word]).flat_map(|phrase| phrase.locate_bare(&tokens));
             places.extend(found.map(|bytes| (bytes, word.text.as_str())));
         }
         replace(text, places)

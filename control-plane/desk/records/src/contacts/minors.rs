@@ -52,7 +52,7 @@ async fn change_class(desk: &Desk, db: &mut Db, contact: &Contact, is_minor: boo
     let wrapped = keys.of_class(is_minor)?.wrap(id, &contact.key(keys)?)?;
     let sql = "UPDATE contact SET data_key = $2, is_minor = $3 WHERE id = $1";
     db.run(sql, args![id, wrapped, is_minor]).await?;
-    contact.delete_terms(keys, db).await?;
+    search::delete_terms(db, id).await?;
     let terms = search::terms(keys, id, &contact.profile(keys)?, is_minor);
     db.insert("term (id)", terms.into_iter().map(|term| args![term]).collect()).await?;
     crate::search::mark_stale(db, "contact", id).await?;

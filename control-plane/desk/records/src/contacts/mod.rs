@@ -53,6 +53,7 @@ pub fn register(app: &mut App) {
     minors::register(app);
     app.add(SealedColumn { table: "contact", column: "data_key", prefix: "", has_minors: true });
     app.backfill("contacts", UPGRADE_INTERVAL, |desk| Box::pin(upgrade::run(desk)));
+    app.backfill("contact words", UPGRADE_INTERVAL, |desk| Box::pin(upgrade::refold(desk)));
     app.check("contacts", Level::Warning, "set minors_key in desk.toml", |desk| {
         Box::pin(async {
             minors::check(desk).await?;
@@ -276,7 +277,7 @@ impl Contact {
             );
         }
         check_phones(keys, db, profile, Some(id)).await?;
-        self.unindex(keys, db).await?;
+        self.unindex(db).await?;
         let key = self.key(keys)?;
         let mut former = [self.profile(keys)?.phones, self.former_phones(keys)?].concat();
         former.retain(|phone| !profile.phones.contains(phone));
@@ -311,19 +312,10 @@ impl Contact {
         Ok(())
     }
 
-    /// Removes its numbers and words. A minor has no words, so this needs no key for one.
-    pub async fn unindex(&self, keys: &Keys, db: &mut Db) -> Result<()> {
+    /// Removes its numbers and words.
+    pub async fn unindex(&self, db: &mut Db) -> Result<()> {
         db.run("DELETE FROM identifier WHERE contact_id = $1", args![&self.id]).await?;
-        self.delete_terms(keys, db).await
-    }
-
-    async fn delete_terms(&self, keys: &Keys, db: &mut Db) -> Result<()> {
-        if !self.is_minor {
-            let terms = search::terms(keys, &self.id, &self.profile(keys)?, false);
-            let sql = format!("DELETE FROM term WHERE id IN ({})", placeholders(1, terms.len()));
-            db.run(&sql, terms.into_iter().map(Cell::from).collect()).await?;
-        }
-        Ok(())
+        search::delete_terms(db, &self.id).await
     }
 }
 

@@ -36,6 +36,11 @@ pub(super) fn terms(keys: &Keys, id: &str, profile: &Profile, is_minor: bool) ->
     emails.chain(name).chain(words).take(TERMS_MAX).map(|hash| hash + id).collect()
 }
 
+pub(super) async fn delete_terms(db: &mut Db, id: &ContactId) -> Result<()> {
+    let sql = format!("DELETE FROM term WHERE substr(id, {}) = $1", HASH_CHARS + 1);
+    db.run(&sql, args![id]).await.map(drop)
+}
+
 pub(super) fn email_hash(keys: &Keys, email: &str) -> String {
     keys.hash("email", email)
 }

@@ -1,5 +1,5 @@
-//! Takes over the contacts that 0.3.0 has stored: indexes their addresses, and merges the duplicates that its
-//! e-mail channel has made. It can be repeated.
+//! Takes over the contacts that older releases have stored: indexes their addresses and words, and merges the
+//! duplicates that the e-mail channel of 0.3.0 has made. It can be repeated.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,13 @@ use desk_platform::store::{Db, args};
 use desk_platform::{DAY, Desk, Timestamp, audit, now};
 use serde_json::Value;
 
-use super::{Contact, MEMBERS_MAX, Person, Profile, emails, merge};
+use super::{Contact, MEMBERS_MAX, Person, Profile, emails, merge, search};
 use crate::ids::{ContactId, ConversationId};
 
 const BATCH: i64 = 200;
+/// The row of `meta` that has the `VERSION` with which the table `term` was written.
+const FOLDING: &str = "term_version";
+const VERSION: &str = "2";
 const ACTOR: &str = "desk";
 /// A channel creates a contact and its first conversation in one transaction.
 const CREATION_MS: i64 = 5_000;
@@ -42,6 +45,37 @@ pub async fn run(desk: &Desk) -> Result<bool> {
         }
         db.commit().await?;
     }
+}
+
+/// Replaces the terms that an older release has folded otherwise. Those of ASCII text have never changed.
+pub async fn refold(desk: &Desk) -> Result<bool> {
+    let is_current = desk.store.read().await?.meta(FOLDING).await?.is_some_and(|it| it == VERSION);
+    let mut after = (!is_current).then(String::new);
+    while let Some(id) = after {
+        let mut db = desk.store.write().await?;
+        db.lock("people").await?;
+        let sql =
+            "SELECT * FROM contact WHERE id > $1 AND is_minor = 0 ORDER BY id LIMIT $2 FOR UPDATE";
+        let contacts: Vec<Contact> = db.all(sql, args![id, BATCH]).await?;
+        for contact in &contacts {
+            let profile = contact.profile(&desk.keys).unwrap_or_default();
+            if ![&profile.name, &profile.company]
+                .into_iter()
+                .chain(&profile.tags)
+                .all(|it| it.is_ascii())
+            {
+                search::delete_terms(&mut db, &contact.id).await?;
+                let terms = search::terms(&desk.keys, &contact.id, &profile, false);
+                db.insert("term (id)", terms.into_iter().map(|term| args![term]).collect()).await?;
+            }
+        }
+        after = contacts.last().map(|last| last.id.to_string());
+        if after.is_none() {
+            db.set_meta(FOLDING, VERSION).await?;
+        }
+        db.commit().await?;
+    }
+    Ok(true)
 }
 
 /// Returns false if a minor may hold an address and this instance lacks their key.

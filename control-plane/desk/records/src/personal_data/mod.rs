@@ -122,13 +122,13 @@ impl PersonalData for Contacts {
 
     async fn erase(
         &self,
-        desk: &Desk,
+        _: &Desk,
         db: &mut Db,
         contact: &Contact,
         erasure: &mut Erasure,
     ) -> Result<()> {
         let id = &contact.id;
-        contact.unindex(&desk.keys, db).await?;
+        contact.unindex(db).await?;
         erasure.contacts += db.run("DELETE FROM contact WHERE id = $1", args![id]).await?;
         db.run("DELETE FROM job WHERE lane = $1", args![id]).await?;
         // A backup may be older than an undone merge.

@@ -17,7 +17,7 @@ use super::filter::{Builder, Filter};
 use super::kind::{Columns, Kind};
 use super::queue::{Mark, Position};
 use super::source::{Owner, Reader, Text, read_texts, skip_damaged};
-use super::words::Words;
+use super::words::{VERSION, Words};
 
 const LEASE: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -122,7 +122,7 @@ async fn build(
     let Columns { table, contact_id, began_at, changed_at, stamp } = kind.columns();
     let mut args = Vec::new();
     let sql = format!(
-        "SELECT c.id, {began_at} AS began_at, {changed_at} AS changed_at, {stamp} AS stamp, {} \
+        "SELECT c.id, {began_at} AS began_at, {changed_at} AS changed_at, {stamp} + {VERSION} AS stamp, {} \
          FROM {table} AS c JOIN contact AS k ON k.id = {contact_id} WHERE c.id IN ({})",
         Owner::COLUMNS,
         bind_list(&mut args, marks.iter().map(|mark| &mark.record_id))

@@ -2,17 +2,15 @@
 
 use std::ops::Range;
 
-use desk_platform::words::digit;
+use desk_platform::words::{digit, fold, without_article};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::filter::{Filter, Probes};
 use super::source::{Part, Text};
-use super::words::{Class, SUFFIX_DIGITS_MIN, Word, Words};
+use super::words::{Class, SUFFIX_DIGITS_MIN, Word, Words, stems_of};
 
 const QUOTATION_MARKS: [char; 8] = ['"', '“', '”', '„', '«', '»', '「', '」'];
-/// A query of 200 characters cannot have more.
-const TERMS_MAX: usize = 100;
 /// A number this long is read as a whole one, whose leading zeros are a dialling prefix.
 const NATIONAL_DIGITS_MIN: usize = 7;
 const CHARS_BEFORE_MATCH: usize = 50;
@@ -40,6 +38,12 @@ impl Term {
             Class::Letters if is_open && found.starts_with(wanted) => {
                 found == wanted || part.is_name() || self.words.is_long(own)
             }
+            Class::Letters => {
+                let is_prefix = is_open && self.words.is_long(own);
+                let is_wanted =
+                    |stem: &&str| *stem == wanted || (is_prefix && stem.starts_with(wanted));
+                found == wanted || stems_of(found).iter().any(is_wanted)
+            }
             Class::Digits if part == Part::Phone && wanted.len() >= SUFFIX_DIGITS_MIN => {
                 found.ends_with(wanted)
             }
@@ -47,12 +51,29 @@ impl Term {
         }
     }
 
+    /// Returns the words at the start of `rest` that are this term in other groups.
+    fn find_regrouped<'a>(&self, text: &Words, rest: &'a [Word]) -> Option<&'a [Word]> {
+        let wanted = self.words.joined(&self.words.all);
+        let runs = (1..=rest.len()).filter_map(|count| rest.get(..count));
+        runs.take_while(|run| {
+            let is_grouped = run.len() == 1 || run.last().is_some_and(|last| last.is_next_group);
+            is_grouped && wanted.starts_with(text.joined(run))
+        })
+        .find(|run| text.joined(run) == wanted)
+    }
+
     /// Returns the bytes of each occurrence.
     fn locate(&self, text: &Words, part: Part) -> impl Iterator<Item = Range<usize>> {
-        text.all.windows(self.words.all.len()).filter_map(move |run| {
-            let mut words = run.iter().enumerate();
-            let is_match = words.all(|(index, word)| self.matches_word(index, text, word, part));
-            is_match.then_some(run.first()?.bytes.start..run.last()?.bytes.end)
+        let has_long_number = self.words.long_numbers().next().is_some();
+        (0..text.all.len()).filter_map(move |at| {
+            let rest = text.all.get(at..)?;
+            let same = rest.get(..self.words.all.len()).filter(|run| {
+                let mut words = run.iter().enumerate();
+                words.all(|(index, word)| self.matches_word(index, text, word, part))
+            });
+            let run =
+                same.or_else(|| has_long_number.then(|| self.find_regrouped(text, rest))?)?;
+            Some(run.first()?.bytes.start..run.last()?.bytes.end)
         })
     }
 }
@@ -78,29 +99,51 @@ fn read_number(text: &str) -> Option<String> {
     (number.len() >= SUFFIX_DIGITS_MIN && number != text).then(|| number.to_owned())
 }
 
+/// Returns a query whose numbers and codes are not grouped, and whose words have no article, if that is another one.
+fn simplify(text: &str) -> Option<String> {
+    let has_digit = |word: &str| word.contains(|c| digit(c).is_some());
+    let words = Vec::from_iter(text.split_whitespace());
+    let codes = words.chunk_by(|left, right| has_digit(left) && has_digit(right));
+    let simple = codes.flat_map(|groups| {
+        let code = fold(&groups.concat()).replace(|c: char| !c.is_alphanumeric(), "");
+        let is_long = Words::new(&code).long_numbers().next().is_some();
+        if is_long { vec![code] } else { groups.iter().map(|word| drop_article(word)).collect() }
+    });
+    let simple = Vec::from_iter(simple);
+    (simple != words && !text.contains(QUOTATION_MARKS)).then(|| simple.join(" "))
+}
+
+fn drop_article(word: &str) -> String {
+    let folded = fold(word);
+    Some(without_article(&folded)).filter(|bare| *bare != folded).unwrap_or(word).to_owned()
+}
+
 impl Query {
     pub(super) fn new(text: &str) -> Self {
         let mut query = Self::default();
-        let parts = text.split(QUOTATION_MARKS).zip([false, true].into_iter().cycle());
-        query.add_reading(parts.flat_map(|(part, is_quoted)| {
-            let terms = part.split(move |c: char| !is_quoted && c.is_whitespace());
-            terms.map(move |term| Term { words: Words::new(term), is_quoted })
-        }));
-        let number = read_number(text).into_iter();
-        query.add_reading(number.map(|it| Term { words: Words::new(&it), is_quoted: false }));
+        let readings = [Some(text.to_owned()), read_number(text), simplify(text)];
+        readings.into_iter().flatten().for_each(|text| query.add_reading(&text));
         query
     }
 
-    fn add_reading(&mut self, terms: impl Iterator<Item = Term>) {
+    /// The first always fits, because a query has at most 200 characters.
+    fn add_reading(&mut self, text: &str) {
+        let parts = text.split(QUOTATION_MARKS).zip([false, true].into_iter().cycle());
+        let terms = parts.flat_map(|(part, is_quoted)| {
+            let terms = part.split(move |c: char| !is_quoted && c.is_whitespace());
+            terms.map(move |term| Term { words: Words::new(term), is_quoted })
+        });
+        let terms = Vec::from_iter(terms.filter(|term| !term.words.all.is_empty()));
+        if terms.is_empty() || self.terms.len() + terms.len() > TermSet::BITS as usize {
+            return;
+        }
         let mut reading = Reading { terms: 0, tokens: Vec::new() };
-        for term in terms.filter(|term| !term.words.all.is_empty()).take(TERMS_MAX) {
+        for term in terms {
             reading.terms |= 1 << self.terms.len();
-            term.words.tokens(|token| reading.tokens.push(Probes::new(token)));
+            term.words.query_tokens(|token| reading.tokens.push(Probes::new(token)));
             self.terms.push(term);
         }
-        if reading.terms != 0 {
-            self.readings.push(reading);
-        }
+        self.readings.push(reading);
     }
 
     pub(super) fn may_match(&self, filter: &Filter) -> bool {
@@ -236,6 +279,17 @@ mod tests {
             ("क्षमा", "मुझे [क्षमा] करें"),
             ("استرداد 123", "[اِسْتِرْدَاد] [١٢٣]"),
             ("<b>", "<[b]>bold"),
+            ("فاطمه مصطفي", "[فاطمة] [مصطفى]"),
+            ("طلب", "أين [الطلب]"),
+            ("الفاتورة", "أريد [فاتورة]"),
+            ("\"طلب 12\"", "[بالطلب 12]"),
+            ("משלוח", "איפה [המשלוח]"),
+            ("pesanannya", "[Pesanan] saya"),
+            ("doi tra", "[Đổi] [trả]"),
+            ("DE89370400440532013000", "IBAN [DE89 3704 0044 0532 0130 00] 2 times"),
+            ("parcel 1Z99 9AA1 0123 4567 84", "[Parcel] [1Z 999 AA1 01 2345 6784]"),
+            ("9400-1000-2233", "No. [940010002233]"),
+            ("481 516 2342", "[4815-162-342]"),
         ] {
             let text = marked.replace(['[', ']'], "");
             assert_eq!(search(query, Part::Message, &text).as_deref(), Some(marked), "{query}");
@@ -253,6 +307,9 @@ mod tests {
             ("\"parcel late\"", "The parcel is late"),
             ("EX-10400", "EX-7 and 10400"),
             ("1040", "10400"),
+            ("12345678", "1234, 5678"),
+            ("1234567", "1234 5678"),
+            ("ข้าว", "ข่าว"),
             ("退款", "退货。款式"),
             ("退款", "不退。款式"),
             ("षमा", "क्षमा"),

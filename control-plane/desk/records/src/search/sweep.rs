@@ -1,4 +1,4 @@
-//! Finds what nobody has queued: the records that 0.3.0 has stored, changed or deleted.
+//! Finds what nobody has queued: the records that an older release has stored, indexed, changed or deleted.
 
 use anyhow::Result;
 use desk_platform::store::args;
@@ -6,6 +6,7 @@ use desk_platform::{Desk, Timestamp, now};
 
 use super::kind::{Columns, Kind};
 use super::queue::{SWEPT, add_to_backlog, mark_stale};
+use super::words::VERSION;
 
 const PAGE: usize = 1_000;
 /// Sorts after every id.
@@ -40,7 +41,7 @@ async fn compare(
 ) -> Result<Option<String>> {
     let Columns { table, stamp, .. } = kind.columns();
     let sql = format!(
-        "SELECT c.id, {stamp} - COALESCE((SELECT stamp FROM search_index WHERE id = c.id), 0) \
+        "SELECT c.id, {stamp} - COALESCE((SELECT stamp - {VERSION} FROM search_index WHERE id = c.id), 0) \
          FROM {table} AS c WHERE c.id < $1 ORDER BY c.id DESC LIMIT {PAGE}"
     );
     let rows: Vec<(String, i64)> = desk.store.all(&sql, args![before]).await?;

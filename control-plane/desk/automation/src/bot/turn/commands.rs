@@ -1,7 +1,7 @@
 //! Messages that steer the bot, or answer what it has asked.
 
 use desk_platform::packs::commands::Command;
-use desk_platform::words::{has_phrase, words};
+use desk_platform::words::{has_phrase, tokens, words};
 use desk_records::conversations::BotOutcome;
 
 use super::{Action, Decision, Need};
@@ -17,9 +17,10 @@ const COMMAND_WORDS_MIN: usize = 3;
 impl Decision<'_> {
     fn wants_person(&self) -> bool {
         let said = words(self.text(), false);
+        let tokens = tokens(self.text());
         // Such as "12 Agent Street".
         let is_data = self.input.fit.is_some() && self.text().contains(char::is_numeric);
-        let has_word = || self.bot.settings.agent_words.iter().any(|it| has_phrase(&said, it));
+        let has_word = || self.bot.settings.agent_words.iter().any(|it| has_phrase(&tokens, it));
         self.said.contains(Command::Person)
             || (!is_data && said.len() <= REQUEST_WORDS_MAX && has_word())
             || (self.input.is_keyed && (self.text() == "0" || self.input.fit.is_none()))

@@ -1,7 +1,7 @@
 //! Messages that ask for an article or a flow.
 
 use desk_platform::packs::commands::Command;
-use desk_platform::words::{has_phrase, words};
+use desk_platform::words::{has_phrase, tokens};
 
 use super::{Action, Decision, Need};
 use crate::bot::proposal::{self, Kind, PASSAGES_MAX, Passage, Proposal};
@@ -17,7 +17,7 @@ const IGNORED_MAX: usize = 3 * OFFERED_MAX;
 impl<'a> Decision<'a> {
     pub(super) fn question(&mut self) -> Result<Action, Need> {
         let query = self.query();
-        let said = words(&query, false);
+        let said = tokens(&query);
         let has_keyword = |flow: &&Intent| flow.keywords.iter().any(|it| has_phrase(&said, it));
         if let Some(flow) = self.bot.index.flows().find(has_keyword) {
             self.begin_question();

@@ -1,6 +1,6 @@
 //! Tells mail that nobody has written from mail that only must not get an automatic answer.
 
-use desk_platform::words::{fold, has_phrase, words};
+use desk_platform::words::{fold, has_phrase, tokens};
 use mail_parser::Message;
 
 use super::{forward, part};
@@ -57,7 +57,7 @@ pub(super) fn is_auto_reply(message: &Message<'_>, sender: &str) -> bool {
     // Exchange puts it on redirected and forwarded mail too.
     let is_exchange_rule = value(message, "X-MS-Exchange-Inbox-Rules-Loop") == sender
         && forward::strip_prefix(subject).is_none();
-    let subject_words = words(subject, false);
+    let subject_words = tokens(subject);
     let is_absence = is_exchange_rule
         || prefix == "auto"
         || ABSENCE_PHRASES.iter().any(|phrase| has_phrase(&subject_words, phrase));
