@@ -10,7 +10,6 @@ use serde::Deserialize;
 use crate::words::begins_with;
 pub use crate::words::{Token, tokens};
 
-/// Two are equal if their texts are.
 #[derive(Clone, Deserialize, JsonSchema)]
 #[serde(try_from = "String")]
 #[schemars(with = "String")]

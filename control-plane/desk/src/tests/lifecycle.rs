@@ -22,6 +22,8 @@ on_both!(
     a_disabled_user_returns_everything,
     a_reply_that_fails_is_owed_again_and_its_owner_is_told,
     an_agents_own_list_has_the_next_deadline_first,
+    an_offline_owner_loses_unanswered_mail_unless_they_work_on_it,
+    every_transfer_moves_the_deadline_into_the_new_calendar,
     a_minors_mail_leaves_an_owner_who_may_not_read_it,
     mail_is_assigned_without_ringing_up_to_the_capacity,
     of_two_who_take_a_conversation_one_succeeds,
@@ -204,6 +206,66 @@ async fn an_absent_owner_loses_a_chat_at_once_and_a_mail_at_half_time(site: Site
     for id in [&chat, &unanswered] {
         assert_eq!(standing(&site, id).await, owned("open"));
     }
+}
+
+async fn an_offline_owner_loses_unanswered_mail_unless_they_work_on_it(site: Site) {
+    add_channels(&site, "").await;
+    let agent = Agent::new(&site, "agent").await;
+    let chat = site.write("api", "Hello").await;
+    let [left, taken] = [mail(&site, 1, "").await, mail(&site, 2, "").await];
+    connect(&site, &[&agent]);
+    let choose = |status: &str| {
+        let state = json!({ "agent": agent.id, "status": status, "since": 0, "idle_since": 0, "items": [] });
+        Presence::of(&site.desk).update(serde_json::from_value(state).unwrap());
+    };
+    agent.take(&chat).await.ok();
+    agent.take(&left).await.ok();
+    choose("away");
+    wait(&site, 5 * HOUR).await;
+    let owned = json!(["active", "open", agent.id]);
+    assert_eq!(standing(&site, &left).await, owned);
+    choose("offline");
+    wait(&site, SECOND).await;
+    agent.take(&taken).await.ok();
+    wait(&site, MINUTE).await;
+    for (id, wanted) in [(left, unassigned()), (taken, owned.clone()), (chat, owned)] {
+        assert_eq!(standing(&site, &id).await, wanted);
+    }
+}
+
+async fn every_transfer_moves_the_deadline_into_the_new_calendar(site: Site) {
+    use proto::centre::{CalendarSettings, CentreSettings, QueueSettings};
+    add_channels(&site, "reply_minutes = 60").await;
+    let weekend = CalendarSettings {
+        time_zone: "UTC".into(),
+        hours: "sun 9-17".into(),
+        except: Vec::new(),
+        hijri_starts: [].into(),
+    };
+    let queue = QueueSettings {
+        name: "weekend".into(),
+        calendar: Some("weekend".into()),
+        ..Default::default()
+    };
+    let centre = CentreSettings {
+        queues: vec![queue],
+        calendars: [("weekend".into(), weekend)].into(),
+        ..Default::default()
+    };
+    desk_records::hours::store_calendars(&site.desk, &centre).await.unwrap();
+    let agent = Agent::new(&site, "agent").await;
+    let id = mail(&site, 1, "").await;
+    agent.answer(&id, "open").await;
+    mail(&site, 1, "").await;
+    let due = async || site.conversation(&id).await["due_at"].as_i64().unwrap();
+    let soon = due().await;
+    agent.change(&id, json!({ "queue": "weekend", "agent": agent.id })).await.ok();
+    assert!(due().await > soon + millis(HOUR));
+    agent.change(&id, json!({ "queue": "support" })).await.ok();
+    assert_eq!(due().await, soon);
+    wait(&site, 2 * HOUR).await;
+    agent.change(&id, json!({ "queue": "weekend" })).await.ok();
+    assert_eq!(due().await, soon, "a missed deadline stays missed");
 }
 
 async fn a_reply_that_fails_is_owed_again_and_its_owner_is_told(site: Site) {

@@ -16,6 +16,7 @@ use super::site::{MONDAY, Site};
 
 on_both!(
     each_channel_stores_one_rating_and_reopens_nothing,
+    an_answer_that_is_plainly_a_score_counts_and_a_question_does_not,
     only_the_button_behind_a_mails_link_stores_a_rating,
     a_question_that_fails_or_has_no_occasion_is_left_out,
     a_scripted_week_gives_the_figures_computed_by_hand,
@@ -72,6 +73,27 @@ async fn each_channel_stores_one_rating_and_reopens_nothing(site: Site) {
     advance_clock(3 * MINUTE);
     let id = site.write("api", "2").await;
     assert_eq!(site.conversation(&id).await["state"], "waiting");
+}
+
+async fn an_answer_that_is_plainly_a_score_counts_and_a_question_does_not(site: Site) {
+    site.channel("api", &mock(accept).await.0, "survey = true").await;
+    let fours = "4.|４|4\u{fe0f}\u{20e3}|④|4 / 5|4.0|Four|four stars|I'd give you a 4 out of 5, thank you!|4 👍|⭐⭐⭐⭐|★★★★☆|\
+        4 von 5 Sternen, vielen Dank|Un 4, muy bien|4 étoiles sur 5, merci|Nota 4, obrigada|٤ من ٥ شكرا|أربع نجوم|5 में से 4|\
+        给4分，谢谢|四星好评|５点満点中４点です|星4つ|bintang 4 ya kak|bốn sao ạ|ให้ ๔ ดาวค่ะ";
+    let others = "0|6|44|04|4.5|4/10|4/5/2027|4:05|4?|$4|-4|4 items are missing|2 please|1 more thing|4/5, but where is my refund|\
+        4 stars are missing on the lamp|3天还没到|4分钟|2 cái bị hỏng|très bien|hai|⭐⭐⭐⭐⭐⭐";
+    let all = fours.split('|').map(|it| (it, true)).chain(others.split('|').map(|it| (it, false)));
+    let mut wrong = Vec::new();
+    for (sender, (text, is_score)) in (1..).zip(all) {
+        let id = write(&site, sender, "Hello").await;
+        site.reply(&id, solved()).await.ok();
+        let is_taken = write(&site, sender, text).await == id;
+        let rating = site.rows("rating").await.into_iter().find(|it| it["conversation_id"] == id);
+        if (is_taken, &rating.unwrap()["score"]) != (is_score, &json!(is_score.then_some(4))) {
+            wrong.push(text);
+        }
+    }
+    assert_eq!(wrong, [""; 0]);
 }
 
 async fn only_the_button_behind_a_mails_link_stores_a_rating(site: Site) {

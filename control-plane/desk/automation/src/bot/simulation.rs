@@ -209,6 +209,7 @@ impl<'a> Exchange<'a> {
             case: self.state.case.clone(),
             contact: Value::Null,
             sender: Value::Null,
+            names: Default::default(),
         }
     }
 

@@ -17,7 +17,8 @@ use desk_records::conversations::message::attachments::Attachment;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::spec::{CaseChange, Expect, Flow, Step, Wait, read_unprompted_code};
+use super::placeholders::Names;
+use super::spec::{ANSWER_CHARS_MAX, CaseChange, Expect, Flow, Step, Wait, read_unprompted_code};
 use crate::bot_settings::BotSettings;
 use crate::dialogue::{Dialogue, Expects, Reply, read_choice, speech};
 
@@ -27,7 +28,7 @@ const VALUE_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Memory {
-    text: String,
+    pub(super) text: String,
     pub step: String,
     /// Answers and results, by the name of their step.
     pub variables: Map<String, Value>,
@@ -69,7 +70,10 @@ impl Memory {
         Self {
             text,
             step: "start".to_owned(),
-            variables: Map::from_iter([("message".to_owned(), excerpt(&message, 1_000).into())]),
+            variables: Map::from_iter([(
+                "message".to_owned(),
+                excerpt(&message, ANSWER_CHARS_MAX).into(),
+            )]),
             given_code: read_unprompted_code(&message).filter(|_| values.is_empty()),
             given: values,
             ..Self::default()
@@ -86,6 +90,7 @@ pub(crate) struct Environment<'a> {
     pub case: Value,
     pub contact: Value,
     pub sender: Value,
+    pub names: Names,
 }
 
 pub(crate) enum Outcome {
@@ -193,6 +198,13 @@ impl Machine {
         Ok(template::render(source, Escape::Text, &self.variables(env))?.trim().replace('\0', ""))
     }
 
+    /// Renders a text for the customer.
+    fn write(&self, env: &Environment<'_>, source: &str) -> Result<String> {
+        let source =
+            source.replace("{{ contact.name }}", "{name}").replace("{{contact.name}}", "{name}");
+        Ok(env.names.fill(self.render(env, &source)?))
+    }
+
     fn set(&mut self, name: &str, value: Value) -> Result<()> {
         ensure!(value.to_string().len() <= VALUE_BYTES_MAX, "{name} is longer than 64 KiB");
         self.memory.variables.insert(name.to_owned(), value);
@@ -208,7 +220,7 @@ impl Machine {
                 Effect::None(Outcome::End)
             }
             Step { say: Some(text), .. } => {
-                Effect::Say(Reply::new(self.render(env, env.text(&text))?), done)
+                Effect::Say(Reply::new(self.write(env, env.text(&text))?), done)
             }
             Step { ask: Some(_), expect: Expect::File, .. } if env.is_call => {
                 bail!("it needs a file, which a caller cannot send")
@@ -258,7 +270,7 @@ impl Machine {
             Some(code) => {
                 env.text(&env.settings.spoken_read_back).replace("{code}", &speech::spell(code))
             }
-            None => self.render(env, step.question().map_or("", |text| env.text(text)))?,
+            None => self.write(env, step.question().map_or("", |text| env.text(text)))?,
         };
         let choices = match step.confirm.is_some() || self.memory.heard.is_some() {
             true => env.settings.yes_and_no(env.language.as_deref()),
@@ -287,7 +299,7 @@ impl Machine {
             spec.fields.iter().map(|(name, source)| Ok((name.clone(), line(source, 1_000)?)));
         Ok(Change {
             subject: spec.subject.as_ref().map(|source| line(source, 200)).transpose()?,
-            note: spec.note.as_ref().map(|source| line(source, 1_000)).transpose()?,
+            note: spec.note.as_ref().map(|source| line(source, ANSWER_CHARS_MAX)).transpose()?,
             status: spec.status.clone(),
             fields: fields.collect::<Result<_>>()?,
             ..Change::default()

@@ -6,9 +6,11 @@
 mod confirmation;
 mod data;
 pub(crate) mod machine;
+mod placeholders;
 mod rule_failures;
 mod rules;
 mod runner;
+mod senders;
 mod spec;
 mod subscriptions;
 mod validation;
@@ -29,6 +31,7 @@ use desk_platform::{App, Desk, Timestamp, new_id, now, preset};
 use desk_records::cases::events::{ApprovalDecided, CaseDeleted, CaseEdited, CaseOverdue};
 use desk_records::conversations::Conversation;
 use desk_records::conversations::message::Message;
+use desk_records::conversations::references::Users;
 use desk_records::ids::{CaseId, ContactId, ConversationId};
 use desk_records::personal_data;
 use serde::{Deserialize, Serialize};
@@ -67,6 +70,7 @@ pub(crate) fn register(app: &mut App) {
         fix: "keep what the flow uses",
     });
     app.add(IntentSource(|db, changes| Box::pin(subscriptions::read_intents(db, changes))));
+    app.add(Users(|db, reference| Box::pin(validation::find_users(db, reference))));
     app.job::<FlowStep>();
     app.job::<AnnounceCase>();
     app.on(interrupt_runs);

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::machine::{Memory, Start};
 use super::runner::Runner;
 use super::spec::{Flow, Trigger};
-use super::{DOCUMENT, Run, rule_failures};
+use super::{DOCUMENT, Run, rule_failures, senders};
 use crate::knowledge::index::{VERSION, invalidate};
 
 /// For each rule in one round.
@@ -72,16 +72,10 @@ async fn handle_renaming(desk: &Desk, db: &mut Db, Renamed(kind): &Renamed) -> R
 /// What a rule's texts are compared with.
 struct Event<'a> {
     sender: &'a [String],
-    subject: &'a str,
+    subjects: &'a [String],
     text: &'a str,
     may_reply: bool,
     is_restricted: bool,
-}
-
-fn is_sender(wanted: &str, sender: &str) -> bool {
-    let wanted = wanted.to_lowercase().replace(' ', "");
-    let sender = sender.to_lowercase();
-    sender == wanted || (wanted.starts_with('@') && sender.ends_with(&wanted))
 }
 
 async fn start_all(
@@ -91,7 +85,7 @@ async fn start_all(
     mut row: Row,
     event: Event<'_>,
 ) -> Result<()> {
-    let subject = LazyLock::new(|| tokens(event.subject));
+    let subject = LazyLock::new(|| tokens(&event.subjects.join("\n")));
     let text = LazyLock::new(|| tokens(event.text));
     let mut label_ids = None;
     for rule in rules {
@@ -99,7 +93,7 @@ async fn start_all(
         let fits = |all: &[String], test: &dyn Fn(&str) -> bool| {
             all.is_empty() || all.iter().any(|it| test(it))
         };
-        let has_texts = fits(sender, &|wanted| event.sender.iter().any(|it| is_sender(wanted, it)))
+        let has_texts = fits(sender, &|wanted| senders::matches(wanted, event.sender))
             && fits(&rule.flow.subject, &|it| has_phrase(&subject, it))
             && fits(&rule.flow.words, &|it| has_phrase(&subject, it) || has_phrase(&text, it));
         if !has_texts {
@@ -147,7 +141,7 @@ async fn start(desk: &Desk, db: &mut Db, rule: &Rule, row: &Row, event: &Event<'
 }
 
 async fn handle_message(desk: &Desk, db: &mut Db, filed: &MessageFiled) -> Result<()> {
-    let MessageFiled { row, is_first, sender, subject, text, may_reply } = filed;
+    let MessageFiled { row, is_first, sender, subjects, text, may_reply } = filed;
     if row.is_forward {
         return Ok(());
     }
@@ -156,7 +150,7 @@ async fn handle_message(desk: &Desk, db: &mut Db, filed: &MessageFiled) -> Resul
         Some(Trigger::ConversationCreated) => *is_first,
         trigger => trigger == Some(Trigger::MessageReceived),
     };
-    let event = Event { sender, subject, text, may_reply: *may_reply, is_restricted: !may_reply };
+    let event = Event { sender, subjects, text, may_reply: *may_reply, is_restricted: !may_reply };
     start_all(desk, db, rules.iter().filter(applies).collect(), row.clone(), event).await
 }
 
@@ -169,7 +163,7 @@ async fn start_for(
     due_at: Option<Timestamp>,
 ) -> Result<()> {
     let details = &conversation.details;
-    let sender = Vec::from_iter(details.sender.phone.iter().chain(&details.sender.email).cloned());
+    let MessageFiled { sender, subjects, .. } = conversation.describe_beginning(db).await?;
     // Before a restore, the rule may have run already.
     let is_repeated = due_at.unwrap_or(Timestamp::MAX) < restored_at(db).await?;
     let is_genuine = conversation.kind != EMAIL
@@ -178,7 +172,7 @@ async fn start_for(
     let may_reply = is_genuine && !is_repeated;
     let event = Event {
         sender: &sender,
-        subject: &details.subject,
+        subjects: &subjects,
         text: "",
         may_reply,
         is_restricted: is_repeated,

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use desk_platform::packs::Packs;
 use desk_platform::store::{Db, FOR_UPDATE, args, label};
 use desk_platform::words::excerpt;
 use desk_platform::{DAY, Desk, MINUTE, Timestamp, jobs, now, telemetry};
 use desk_records::cases::{Approval, Case, Change, EventKind};
 use desk_records::contacts::{Contact, Person, Profile};
+use desk_records::conversations::change::Actions;
 use desk_records::conversations::lifecycle::outbound::send_automatic;
 use desk_records::conversations::message::headers::Authentication;
 use desk_records::conversations::message::{Content, Event, Kind, Message};
@@ -17,6 +18,7 @@ use desk_records::conversations::{BOT, BotOutcome, Conversation, RULE, State, ch
 use serde_json::{Value, json};
 
 use super::machine::{Effect, Environment, Fit, Machine, Memory, Outcome, STEPS_AT_ONCE_MAX};
+use super::placeholders::Names;
 use super::spec::{Step, Trigger, Wait};
 use super::{AnnounceCase, FlowStep, INTERRUPTED, Run, RunState, rule_failures};
 use crate::bot_settings::BotSettings;
@@ -41,6 +43,7 @@ pub(super) struct Subject {
     settings: Arc<BotSettings>,
     packs: Arc<Packs>,
     customer: Value,
+    names: Names,
     conversation: Option<Conversation>,
     case: Option<Case>,
 }
@@ -63,6 +66,7 @@ impl Subject {
             case: self.case.as_ref().map(Case::variables).into(),
             contact: self.customer.clone(),
             sender: sender.into(),
+            names: self.names.clone(),
         }
     }
 }
@@ -110,6 +114,7 @@ impl<'a> Runner<'a> {
             settings: BotSettings::current(desk, db).await?,
             packs: Packs::current_in(desk, db).await?,
             customer: connectors::customer(&profile),
+            names: Names::new(&profile.name, conversation.as_ref()),
             case: match &run.case_id {
                 Some(id) => Case::lock(desk, db, id).await?,
                 None => None,
@@ -178,6 +183,9 @@ impl<'a> Runner<'a> {
     /// Returns whether the run waits.
     async fn run_steps(&mut self, db: &mut Db, mut effect: Option<Effect>) -> Result<bool> {
         for _ in 0..STEPS_AT_ONCE_MAX {
+            if self.machine.memory.text.contains("{agent}") {
+                self.subject.names.read_agent(db, self.subject.conversation.as_ref()).await?;
+            }
             if effect.is_none() {
                 self.run.turn += 1;
                 ensure!(self.run.turn <= TURNS_MAX, "it has taken {TURNS_MAX} steps");
@@ -214,13 +222,7 @@ impl<'a> Runner<'a> {
             Effect::Case { kind, change } => {
                 Box::pin(self.change_case(db, kind, *change)).await.map(|()| done)?
             }
-            Effect::Change(actions) => {
-                let author = format!("{RULE}{}", self.run.flow);
-                if let Some(conversation) = &mut self.subject.conversation {
-                    Box::pin(conversation.apply_actions(self.desk, db, &author, &actions)).await?;
-                }
-                done
-            }
+            Effect::Change(actions) => Box::pin(self.change(db, *actions)).await.map(|()| done)?,
             Effect::Approve(text) => {
                 let case = self.subject.case.as_mut().context("it has no case")?;
                 case.details.approvals.push(Approval { id: self.run.id.clone(), text });
@@ -245,6 +247,19 @@ impl<'a> Runner<'a> {
                 Progress::Waiting(RunState::Calling, deadline.or(Some(now() + CALL_TIMEOUT)))
             }
         })
+    }
+
+    async fn change(&mut self, db: &mut Db, mut actions: Actions) -> Result<()> {
+        let Some(conversation) = &mut self.subject.conversation else { return Ok(()) };
+        if self.machine.flow.is_rule() {
+            for key in actions.remove_missing(self.desk, db).await? {
+                let step = &self.machine.memory.step;
+                let error = anyhow!("step {step}: {key} is deleted or disabled, and was left out");
+                rule_failures::record(db, &self.run.flow, &error).await?;
+            }
+        }
+        let author = format!("{RULE}{}", self.run.flow);
+        conversation.apply_actions(self.desk, db, &author, &actions).await
     }
 
     /// Returns whether it is on its way.

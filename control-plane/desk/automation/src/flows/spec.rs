@@ -19,7 +19,8 @@ use serde_json::Value;
 
 use crate::dialogue::{read_choice, with_ascii_digits};
 
-const ANSWER_CHARS_MAX: usize = 1_000;
+/// As much as a case's note may have.
+pub(super) const ANSWER_CHARS_MAX: usize = 10_000;
 /// A shorter number in a question is more likely a quantity or a year.
 const UNPROMPTED_CODE_CHARS_MIN: usize = 5;
 

@@ -13,6 +13,7 @@ use desk_platform::words::words;
 use desk_platform::{Desk, mesh, template};
 use desk_records::cases::types::CaseTypes;
 use desk_records::conversations::labels;
+use desk_records::conversations::references::Reference;
 use desk_records::inbox::Filter;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -267,7 +268,7 @@ pub(super) async fn check(db: &mut Db, text: &str) -> Result<()> {
     flow.check_order()
 }
 
-/// Checks the keys of rules. Labels may be deleted later, which must not block changes of other documents.
+/// Checks the keys of rules. An older release may have deleted their labels, which must not block other changes.
 pub(super) async fn check_rule(db: &mut Db, flow: &Flow, text: &str) -> Result<()> {
     #[derive(Deserialize)]
     struct Keys {
@@ -298,9 +299,7 @@ pub(super) async fn check_rule(db: &mut Db, flow: &Flow, text: &str) -> Result<(
             ensure!(!words(entry, false).is_empty(), invalid(field, "has an entry without words"));
         }
     }
-    let is_sender = |it: &String| it.contains('@') || it.starts_with('+');
-    let rule = "must have entries like name@example.com, @example.com or +493023125000";
-    ensure!(flow.sender.iter().all(is_sender), invalid("sender", rule));
+    super::senders::check(&flow.sender)?;
     ensure!(
         (flow.on == Some(Trigger::ConversationIdle)) == flow.idle_minutes.is_some(),
         invalid("idle_minutes", "is needed for conversation.idle, and only for that")
@@ -331,6 +330,17 @@ pub(super) async fn check_stored(db: &mut Db) -> Result<()> {
         check(db, &text).await.with_context(|| format!("the flow {name}"))?;
     }
     Ok(())
+}
+
+pub(super) async fn find_users(db: &mut Db, reference: Reference<'_>) -> Result<Vec<String>> {
+    let documents = Document::all(db, super::DOCUMENT).await?.into_iter();
+    let users = documents.filter_map(|Document { name, text, .. }| {
+        let flow = Flow::parse(&text).ok()?;
+        let mut changes = flow.steps.values().flat_map(|step| &step.change);
+        let is_used = flow.filter.uses(reference) || changes.any(|it| it.uses(reference));
+        is_used.then(|| format!("{} {name}", if flow.is_rule() { "rule" } else { "flow" }))
+    });
+    Ok(users.collect())
 }
 
 /// The finding of `desk check`.

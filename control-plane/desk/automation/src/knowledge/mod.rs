@@ -6,6 +6,7 @@ mod exclusions;
 mod html;
 mod import;
 pub mod index;
+mod macros;
 pub mod search;
 mod terms;
 mod titles;
@@ -23,6 +24,7 @@ use desk_platform::roles::Scope;
 use desk_platform::store::{Db, Lifetime, Restore, Treatment, args, label};
 use desk_platform::{App, Timestamp, language, now};
 use desk_records::conversations::change::Actions;
+use desk_records::conversations::references::Users;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
@@ -139,6 +141,7 @@ pub fn register(app: &mut App) {
     app.job::<index::Embed>();
     app.on::<ServerStarting>(index::follow_engine);
     app.on::<ModelChanged>(index::follow_engine);
+    app.add(Users(|db, reference| Box::pin(macros::find_users(db, reference))));
     app.tables(
         Treatment::Impersonal,
         &[

@@ -161,6 +161,11 @@ fn read_list(list: Option<&Address<'_>>, count_max: usize) -> Vec<Author> {
     authors.filter(|it| it.address.parse::<lettre::Address>().is_ok()).take(count_max).collect()
 }
 
+pub(super) fn has_further_recipients(message: &Message<'_>) -> bool {
+    let count = |list| read_list(list, RECIPIENTS_MAX + 1).len();
+    count(message.to()) + count(message.cc()) > RECIPIENTS_MAX
+}
+
 /// Returns nothing for a mail without a sender.
 pub(super) fn read_headers(policy: &Policy, message: &Message<'_>) -> Option<Headers> {
     let mut from = find_sender(message)?;

@@ -137,6 +137,7 @@ impl<'a> Subject<'a> {
                 let original = content.original.as_ref().map(|it| &it.text);
                 let subject = subject.take().filter(|_| !content.is_deleted);
                 let texts = [&content.text].into_iter().chain(original).chain(files).chain(subject);
+                let texts = texts.chain(content.mail.iter().flat_map(|headers| &headers.subject));
                 mentions.extend(texts.filter_map(|text| traces.find(text)).min().map(|found| {
                     Mention {
                         conversation_id: id.clone(),

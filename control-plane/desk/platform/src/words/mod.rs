@@ -63,11 +63,18 @@ pub fn split(text: &str, bytes_max: usize) -> Vec<&str> {
     parts
 }
 
-/// Returns one line of at most so many characters.
+/// Returns one line of at most so many characters. It ends with an ellipsis if the text is longer.
 pub fn excerpt(text: &str, chars_max: usize) -> String {
     let words = text.split(|c: char| c.is_whitespace() || c.is_control());
-    let spaced = words.filter(|word| !word.is_empty()).flat_map(|word| word.chars().chain([' ']));
-    spaced.take(chars_max).collect::<String>().trim_end().to_owned()
+    let spaced = words
+        .filter(|word| !word.is_empty())
+        .flat_map(|word| [' '].into_iter().chain(word.chars()));
+    let mut rest = spaced.skip(1);
+    let mut line = String::from_iter(rest.by_ref().take(chars_max));
+    if rest.next().is_some() && line.pop().is_some() {
+        line.push('…');
+    }
+    line
 }
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ use self::message::attachments;
 use self::model::timing;
 pub use self::model::{
     BotOutcome, CloseReason, Conversation, Details, Priority, Row, State, Status, events, labels,
-    thread_hash, upgrade,
+    references, thread_hash, upgrade,
 };
 use self::routing::deadlines;
 use crate::personal_data;

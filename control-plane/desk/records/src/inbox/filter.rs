@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 
 use crate::confinement::Record;
+use crate::conversations::references::Reference;
 use crate::conversations::{CloseReason, Priority, Row, State, Status};
 use crate::ids::ConversationId;
 
@@ -126,6 +127,13 @@ impl Filter {
 
     pub fn labels(&self) -> impl Iterator<Item = &str> {
         self.label.iter().flat_map(|list| list.split(','))
+    }
+
+    pub fn uses(&self, reference: Reference<'_>) -> bool {
+        match reference {
+            Reference::Label(id) => self.labels().any(|label| label == id),
+            Reference::Queue(name) => self.queue.as_deref() == Some(name),
+        }
     }
 
     /// Agrees with [`Self::condition_for_anybody`].

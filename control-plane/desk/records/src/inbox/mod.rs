@@ -24,6 +24,7 @@ use desk_platform::{App, now};
 
 pub use self::filter::{Filter, Filtered};
 pub use self::notifications::notify_of_review;
+use crate::conversations::references::Users;
 use crate::personal_data;
 
 pub(crate) fn register(app: &mut App) {
@@ -35,6 +36,8 @@ pub(crate) fn register(app: &mut App) {
     app.add(Signal { kind: "views", audience: Audience::Everybody });
     let audience = Audience::Readers(|cx, ids| Box::pin(filter::find_readable(cx, ids)));
     app.add(Signal { kind: "activity", audience });
+    app.add(Users(|db, reference| Box::pin(saved_views::find_users(db, reference))));
+    app.on(saved_views::remove_label);
     app.on(drafts::clear_sent);
     app.on(drafts::remove_recipient);
     app.on(unread::mark_answered);

@@ -3,14 +3,16 @@
 use anyhow::{Result, ensure};
 use desk_platform::error::{check_line, conflict, invalid, not_found};
 use desk_platform::http::{Api, Context, Done, Empty, Id, List, NoParams, read_query};
-use desk_platform::new_id;
 use desk_platform::roles::Scope;
 use desk_platform::store::{Db, args};
+use desk_platform::{Desk, new_id};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::filter::Filtered;
 use super::list::{self, Query};
+use crate::conversations::labels::LabelDeleted;
+use crate::conversations::references::Reference;
 
 /// Of each user, and of the shared ones.
 const VIEWS_MAX: usize = 20;
@@ -132,4 +134,40 @@ async fn delete(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
     lock(&cx, &mut db, Some(&id)).await?;
     db.run("DELETE FROM saved_view WHERE id = $1", args![&id]).await?;
     cx.commit(db, "view.delete", &id).await
+}
+
+/// Returns the id, the name and the query of the shared or the personal views whose query may have a label.
+async fn find_with_label(
+    db: &mut Db,
+    label: &str,
+    is_shared: bool,
+) -> Result<Vec<(String, String, String)>> {
+    let sql = "SELECT id, name, query FROM saved_view WHERE query LIKE $1 \
+        AND CASE WHEN account_id IS NULL THEN 1 ELSE 0 END = $2 ORDER BY name";
+    db.all(sql, args![format!("%{label}%"), is_shared]).await
+}
+
+/// A view of a deleted queue still lists that queue's conversations.
+pub(super) async fn find_users(db: &mut Db, reference: Reference<'_>) -> Result<Vec<String>> {
+    let Reference::Label(label) = reference else { return Ok(Vec::new()) };
+    let views = find_with_label(db, label, true).await?.into_iter();
+    Ok(views.map(|(_, name, _)| format!("view {name}")).collect())
+}
+
+/// A supervisor cannot change the personal views, so they must not prevent a deletion.
+pub(super) async fn remove_label(
+    _: &Desk,
+    db: &mut Db,
+    LabelDeleted(label): &LabelDeleted,
+) -> Result<()> {
+    for (id, _, query) in find_with_label(db, label, false).await? {
+        let pairs = url::form_urlencoded::parse(query.as_bytes()).filter_map(|(key, value)| {
+            let kept = Vec::from_iter(value.split(',').filter(|it| key != "label" || it != label));
+            (!kept.is_empty()).then(|| (key.to_string(), kept.join(",")))
+        });
+        let query =
+            url::form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
+        db.run("UPDATE saved_view SET query = $2 WHERE id = $1", args![id, query]).await?;
+    }
+    Ok(())
 }

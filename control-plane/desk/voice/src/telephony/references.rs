@@ -5,6 +5,7 @@ use desk_platform::documents::{Document, DocumentKind};
 use desk_platform::error::{conflict, invalid};
 use desk_platform::forms::read_values;
 use desk_platform::{Desk, names};
+use desk_records::conversations::references::{self, Reference};
 use proto::control::{Centre, Menu, MenuStep};
 use serde_json::Value;
 
@@ -79,6 +80,10 @@ pub(super) async fn check_unused(
         let name = names.get(&kind.id(name)).map_or(name, String::as_str);
         let detail = format!("{} {name} is used by {users}", kind.name());
         bail!(conflict("IN_USE", detail, "change those first"));
+    }
+    if kind == Kind::Queue {
+        let mut db = desk.store.read().await?;
+        references::check_unused(desk, &mut db, Reference::Queue(name), name).await?;
     }
     let is_last = kind == Kind::Queue && snapshot.centre.iter().all(|it| it.queues.len() == 1);
     ensure!(!is_last, conflict("IN_USE", "a centre needs a queue", "create another one first"));

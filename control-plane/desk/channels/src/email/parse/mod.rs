@@ -26,7 +26,9 @@ use sha2::{Digest as _, Sha256};
 
 use self::body::Body;
 pub use super::addresses::Policy;
-use super::addresses::{find_own, find_sender, first_author, header, read_headers};
+use super::addresses::{
+    find_own, find_sender, first_author, has_further_recipients, header, read_headers,
+};
 use super::limits;
 
 const REFERENCES_MAX: usize = 20;
@@ -88,6 +90,10 @@ fn read_body(mail: &Mail, message: &mut Message<'_>) -> Body {
     }
     if body.problem.is_some() || body.content.guessed_charset.is_some() {
         keep_original(&mut body.content, mail, body.problem);
+    }
+    if body.content.problem.is_none() && has_further_recipients(message) {
+        let why = "this e-mail has more than 50 recipients: the others get no reply, and are only in the mailbox";
+        body.content.problem = Some(why.to_owned());
     }
     body
 }

@@ -216,6 +216,9 @@ async fn find_uploads(
 
 async fn send(cx: Context, Id { id }: Id<ConversationId>, mut input: NewMessage) -> Result<Done> {
     input.check()?;
+    if let Some(actions) = &mut input.actions {
+        actions.remove_missing(&cx, &mut cx.store.read().await?).await?;
+    }
     input.change = input.change.or(input.actions.as_ref().map(Actions::to_change));
     if let Some(change) = &mut input.change {
         change.find_original(&cx).await?;

@@ -13,8 +13,10 @@ use desk_platform::{DAY, Desk, MINUTE, Timestamp, now};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::lifecycle::owners;
 use super::message::activity::{Activity, Cause};
 use super::model::find_latest;
+use super::references::Reference;
 use super::{CloseReason, Conversation, Priority, State, Status, labels};
 use crate::confinement::Record;
 use crate::ids::{CaseId, ConversationId};
@@ -91,6 +93,35 @@ impl Actions {
             disposition,
             ..Change::default()
         }
+    }
+
+    pub fn uses(&self, reference: Reference<'_>) -> bool {
+        match reference {
+            Reference::Label(id) => {
+                self.add_labels.iter().chain(&self.remove_labels).any(|it| it == id)
+            }
+            Reference::Queue(name) => self.queue.as_deref() == Some(name),
+        }
+    }
+
+    /// Leaves out deleted labels and an agent who has left, so that the rest still applies. Returns their keys.
+    pub async fn remove_missing(&mut self, desk: &Desk, db: &mut Db) -> Result<Vec<&'static str>> {
+        let mut keys = Vec::new();
+        for id in self.add_labels.clone() {
+            if !labels::exists(db, &id).await? {
+                self.add_labels.retain(|it| *it != id);
+                keys.push("add_labels");
+            }
+        }
+        if let Some(agent) = &self.agent
+            && !owners::load(desk, db).await?.contains_key(agent)
+            && db.exists("SELECT id FROM account WHERE id = $1", args![agent]).await?
+        {
+            self.agent = None;
+            keys.push("agent");
+        }
+        keys.dedup();
+        Ok(keys)
     }
 
     /// `place` is the field that has them.
@@ -256,12 +287,7 @@ impl Conversation {
         {
             self.set_next_queue(&queue);
         }
-        let is_moved = change.queue.is_some();
-        Box::pin(self.apply_as(desk, db, author, None, change)).await?;
-        if is_moved && self.answered_at.is_none() {
-            self.renew_deadline(db).await?;
-        }
-        Ok(())
+        Box::pin(self.apply_as(desk, db, author, None, change)).await
     }
 
     async fn apply_as(
@@ -291,7 +317,9 @@ impl Conversation {
         match (agent, queue) {
             (None, Some(queue)) => self.transfer_to_queue(desk, db, author, &queue).await?,
             (Some(agent), queue) => {
-                self.row.queue = queue.unwrap_or_else(|| self.queue.clone());
+                if let Some(queue) = queue {
+                    self.move_to(db, &queue).await?;
+                }
                 self.give_to(desk, db, author, &agent).await?;
                 self.update_running_timings(db).await?;
             }

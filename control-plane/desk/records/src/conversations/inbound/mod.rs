@@ -3,14 +3,17 @@
 mod address_change;
 mod dispatch;
 mod echo;
+mod filed;
 pub(super) mod files;
 mod mail;
 mod opt_out;
+mod quotations;
 mod quotes;
 pub(super) mod redaction;
 pub(super) mod revision;
 mod sender;
 pub(super) mod sender_name;
+mod subject;
 
 use std::time::Duration;
 
@@ -20,14 +23,13 @@ use desk_platform::events::publish;
 use desk_platform::maintenance::restored_at;
 use desk_platform::packs::Packs;
 use desk_platform::store::{Db, args};
-use desk_platform::words::excerpt;
 use desk_platform::{Desk, Timestamp, language, now, telemetry};
 
 use self::address_change::AddressChange;
 use self::dispatch::{dispatch, dispatch_event};
 use self::quotes::resolve_quotes;
 use self::sender::{lock_sender, place};
-use super::channel::{Channel, Incoming, Sender, provider_hash};
+use super::channel::{Channel, Incoming, provider_hash};
 use super::events::{MessageFiled, MessageReceived};
 use super::message::attachments::Attachment;
 use super::message::{Content, Kind, Message};
@@ -247,7 +249,7 @@ async fn add_from_customer(
     let outcome =
         if message.content.problem.is_some() { Outcome::Unreadable } else { Outcome::Received };
     let may_reply = !is_bulk && !message.content.is_automatic;
-    let filed = conversation.describe_filing(message.content.text, may_reply);
+    let filed = conversation.describe_filing(message.content, may_reply);
     Ok(Added { outcome, filed: Some(filed) })
 }
 
@@ -285,19 +287,6 @@ async fn store_files(desk: &Desk, content: &mut Content) -> Result<()> {
 }
 
 impl Conversation {
-    pub(super) fn describe_filing(&self, text: String, may_reply: bool) -> MessageFiled {
-        let Sender { phone, email, .. } = &self.details.sender;
-        MessageFiled {
-            row: self.row.clone(),
-            // An answer to an agent's message, or to a chat, has its owner already.
-            is_first: self.is_new() && self.answered_at.is_none() && self.linked_id.is_none(),
-            sender: phone.iter().chain(email).cloned().collect(),
-            subject: self.details.subject.clone(),
-            text,
-            may_reply,
-        }
-    }
-
     /// Gives it its position by the provider's clock.
     fn new_message(&self, mut content: Content, rank: i64) -> Message {
         let is_plausible = |at: &Timestamp| Timestamp::EPOCH < *at && *at < now() + CLOCK_TOLERANCE;
@@ -321,7 +310,7 @@ impl Conversation {
                 language::after_message(known, &content.text);
         }
         if self.details.subject.is_empty() {
-            self.details.subject = excerpt(&subject, 200);
+            self.details.subject = subject::shorten(&subject);
         }
         if message.position >= self.position || self.received == 0 {
             self.details.sender = sender;

@@ -131,7 +131,7 @@ impl Conversation {
         self.row.priority_s =
             if is_vip { Settings::load(db).await?.vip_priority_s.into() } else { 0 };
         if let Some(queue) = queue {
-            queue.clone_into(&mut self.row.queue);
+            self.move_to(db, queue).await?;
         }
         self.begin_ticket(db, State::Waiting).await
     }

@@ -46,6 +46,9 @@ struct AgentPresence {
     conversations: usize,
     #[serde(skip)]
     items: Vec<Item>,
+    /// When this instance has first seen the status Offline.
+    #[serde(skip)]
+    offline_since: Option<Timestamp>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -98,6 +101,13 @@ impl Presence {
         self.is_complete() && !self.is_connected(agent)
     }
 
+    /// Returns since when a connected agent has chosen Offline, once that is as long as a reconnection may take.
+    pub(in crate::conversations) fn offline_since(&self, agent: &UserId) -> Option<Timestamp> {
+        let roster = self.roster();
+        let since = roster.watched_since.and(roster.connected.get(agent)?.offline_since)?;
+        (since + RECONNECTION_TIME <= now()).then_some(since)
+    }
+
     /// Forgets all agents, because a router reports each of them at the start of a `watch`.
     pub fn begin_watch(&self) {
         *self.roster() = Roster { watched_since: Some(now()), ..Roster::default() };
@@ -122,9 +132,19 @@ impl Presence {
         let calls = items.iter().filter(|item| item.channel == VOICE).count();
         let conversations = agent.items.len() - calls;
         let reason = agent.reason;
-        let presence =
-            AgentPresence { id: id.clone(), status, reason, calls, conversations, items };
-        self.roster().connected.insert(id, presence);
+        let mut roster = self.roster();
+        let known = roster.connected.get(&id).and_then(|known| known.offline_since);
+        let offline_since = matches!(status, Status::Offline).then(|| known.unwrap_or_else(now));
+        let presence = AgentPresence {
+            id: id.clone(),
+            status,
+            reason,
+            calls,
+            conversations,
+            items,
+            offline_since,
+        };
+        roster.connected.insert(id, presence);
     }
 
     pub fn update_queues(&self, queues: Vec<QueueStatus>) {

@@ -10,6 +10,7 @@ use url::quirks::{domain_to_ascii, domain_to_unicode};
 use crate::contacts::emails;
 use crate::conversations::message::Content;
 use crate::conversations::message::delivery::{locate_addresses, mask_addresses};
+use crate::conversations::message::headers::Headers;
 
 /// Of one bounce.
 const ADDRESSES_MAX: usize = 200;
@@ -66,7 +67,10 @@ pub(super) fn mask_erased(keys: &Keys, text: &mut String, hashes: &[String]) -> 
 pub fn erase_from_bounce(keys: &Keys, content: &mut Content, hashes: &[String]) -> bool {
     let is_erased = |it| hash_spellings(keys, it).iter().any(|hash| hashes.contains(hash));
     if is_bounce(content) && list_addresses(content).any(is_erased) {
-        let mail = content.mail.take().map(|it| Box::new(it.without_addresses()));
+        let mail = content
+            .mail
+            .take()
+            .map(|it| Box::new(Headers { subject: None, ..it.without_addresses() }));
         *content = Content { mail, is_automatic: true, is_deleted: true, ..Content::default() };
         return true;
     }

@@ -16,6 +16,9 @@ use crate::ids::ConversationId;
 
 pub const FOLDER: &str = "attachments";
 pub const BYTES_MAX: usize = 25 << 20;
+const NAME_CHARS_MAX: usize = 200;
+/// With its dot. A name that is cut keeps it.
+const EXTENSION_BYTES_MAX: usize = 10;
 const LINK_DAYS: i64 = 7;
 /// No browser runs these. All others are served as `application/octet-stream`.
 const PASSIVE_TYPES: [&str; 11] = [
@@ -100,7 +103,16 @@ impl Attachment {
         // Direction marks could make "fdp.exe" look like "exe.pdf".
         let name =
             name.replace(|c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'), "");
-        let name = Some(excerpt(&name, 200)).filter(|name| !name.is_empty());
+        let extension = name.rfind('.').filter(|at| name.len() - at <= EXTENSION_BYTES_MAX);
+        let extension =
+            excerpt(extension.and_then(|at| name.get(at..)).unwrap_or_default(), usize::MAX);
+        let name = match excerpt(&name, NAME_CHARS_MAX) {
+            cut if cut.ends_with('…') => {
+                excerpt(&name, NAME_CHARS_MAX - extension.len()) + &extension
+            }
+            whole => whole,
+        };
+        let name = Some(name).filter(|name| !name.is_empty());
         let name = name.unwrap_or_else(|| "file".to_owned());
         Self { name, media_type: passive_type(media_type), ..Self::default() }
     }

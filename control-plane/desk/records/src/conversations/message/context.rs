@@ -40,8 +40,9 @@ pub struct MessageContext {
 
 impl MessageContext {
     pub fn new(kind: ContextKind, text: &str) -> Self {
-        let (text, _) = text.split_at(text.floor_char_boundary(TEXT_BYTES_MAX));
-        Self { kind, text: text.trim().to_owned(), url: None, message_id: None }
+        let (text, rest) = text.split_at(text.floor_char_boundary(TEXT_BYTES_MAX));
+        let ellipsis = if rest.is_empty() { "" } else { "…" };
+        Self { kind, text: format!("{}{ellipsis}", text.trim()), url: None, message_id: None }
     }
 
     pub fn link(kind: ContextKind, text: &str, url: &str) -> Self {

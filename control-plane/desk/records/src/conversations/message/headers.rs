@@ -37,6 +37,9 @@ pub struct Headers {
     pub via: Option<String>,
     /// A `Reply-To` that is not the sender. It gets a reply only if an agent adds it.
     pub reply_to: Option<String>,
+    /// The whole subject of a received mail, if its conversation has another one, or only its beginning.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
     pub to: Vec<String>,
     pub cc: Vec<String>,
     pub bcc: Vec<String>,
@@ -109,7 +112,15 @@ impl Headers {
 
     /// Leaves only what names no customer.
     pub(crate) fn without_addresses(self) -> Self {
-        let Self { authentication, is_participant, html, signature, quoted_id, .. } = self;
-        Self { authentication, is_participant, html, signature, quoted_id, ..Self::default() }
+        let Self { subject, authentication, is_participant, html, signature, quoted_id, .. } = self;
+        Self {
+            subject,
+            authentication,
+            is_participant,
+            html,
+            signature,
+            quoted_id,
+            ..Self::default()
+        }
     }
 }

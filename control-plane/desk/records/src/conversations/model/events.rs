@@ -24,9 +24,11 @@ pub struct MessageReceived {
 pub struct MessageFiled {
     pub row: Row,
     pub is_first: bool,
-    /// Number and e-mail address.
+    /// Number and e-mail address, and the `From` of a form.
     pub sender: Vec<String>,
-    pub subject: String,
+    /// The conversation's, and the mail's own.
+    pub subjects: Vec<String>,
+    /// Without the history that a mail quotes.
     pub text: String,
     /// False for a message from a program, a list or a forger.
     pub may_reply: bool,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use desk_platform::error::{check_line, conflict, invalid, not_found};
+use desk_platform::events::publish;
 use desk_platform::http::{Api, Context, Done, Empty, Id, List, NoParams};
 use desk_platform::roles::Scope;
 use desk_platform::store::{Cell, Db, Lifetime, Restore, Rules, Treatment, args, placeholders};
@@ -12,6 +13,7 @@ use desk_platform::{App, Desk, new_id};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::references::{Reference, check_unused};
 use crate::contacts::{Contact, Person};
 use crate::ids::ConversationId;
 use crate::personal_data::{self, Archive, Erasure, Expiry, PersonalData};
@@ -30,9 +32,11 @@ fn routes(api: &mut Api) {
     api.route("GET /v1/labels", Scope::Any, "List the labels by name", list);
     api.route("POST /v1/labels", Scope::Supervise, "Create a label", create);
     api.route("PUT /v1/labels/{id}", Scope::Supervise, "Rename a label", rename);
-    let summary = "Delete a label, and remove it from all conversations";
+    let summary = "Delete a label that no macro, rule or shared view uses, and remove it from all conversations";
     api.route("DELETE /v1/labels/{id}", Scope::Supervise, summary, delete);
 }
+
+pub(crate) struct LabelDeleted(pub(crate) String);
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Label {
@@ -91,7 +95,11 @@ async fn store(cx: &Context, id: Option<String>, name: &str) -> Result<Done> {
 
 async fn delete(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
     let mut db = cx.store.write().await?;
-    ensure!(db.run("DELETE FROM label WHERE id = $1", args![&id]).await? > 0, not_found("label"));
+    let name: Option<String> =
+        db.one("DELETE FROM label WHERE id = $1 RETURNING name", args![&id]).await?;
+    check_unused(&cx, &mut db, Reference::Label(&id), &name.ok_or_else(|| not_found("label"))?)
+        .await?;
+    publish(&cx, &mut db, LabelDeleted(id.clone())).await?;
     db.mark_changed_as("label", &id);
     cx.commit(db, "label.delete", &id).await
 }
@@ -100,15 +108,18 @@ async fn delete(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
 pub(in crate::conversations) const IDS: &str =
     "(SELECT STRING_AGG(label_id, ' ') FROM conversation_label WHERE conversation_id = $1)";
 
+pub(in crate::conversations) async fn exists(db: &mut Db, id: &str) -> Result<bool> {
+    db.exists("SELECT id FROM label WHERE id = $1", args![id]).await
+}
+
 pub async fn check(db: &mut Db, field: &str, ids: &[String]) -> Result<()> {
     ensure!(
         ids.len() <= PER_CONVERSATION_MAX,
         invalid(field, format!("allows {PER_CONVERSATION_MAX} labels on a conversation"))
     );
     for id in ids {
-        let exists = db.exists("SELECT id FROM label WHERE id = $1", args![id]).await?;
         ensure!(
-            exists,
+            exists(db, id).await?,
             invalid(field, "must have ids from /v1/labels, and one of them is gone or wrong")
         );
     }

@@ -4,6 +4,7 @@
 pub mod events;
 pub mod labels;
 pub(super) mod messages;
+pub mod references;
 mod row;
 mod status;
 pub(super) mod timing;

@@ -74,9 +74,15 @@ impl Conversation {
         self.insert_timing(db, kind, at, Some(due_at)).await
     }
 
-    /// Makes the deadline of the running response follow the calendar of another queue.
-    pub(in crate::conversations) async fn renew_deadline(&mut self, db: &mut Db) -> Result<()> {
-        let Some(since) = self.waiting_since.filter(|_| !self.is_overdue) else { return Ok(()) };
+    /// Changes the queue, whose calendar the deadline of the running response follows. A missed one stays missed.
+    pub(in crate::conversations) async fn move_to(
+        &mut self,
+        db: &mut Db,
+        queue: &str,
+    ) -> Result<()> {
+        let is_renewed = self.queue != queue && !self.is_overdue;
+        queue.clone_into(&mut self.row.queue);
+        let Some(since) = self.waiting_since.filter(|_| is_renewed) else { return Ok(()) };
         let due_at = self.set_deadline(db, since).await?;
         let sql = "UPDATE timing SET due_at = $2 WHERE conversation_id = $1 AND ended_at IS NULL AND kind <> 'resolution'";
         db.run(sql, args![&self.id, due_at]).await.map(drop)

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use desk_platform::access::users::Rights;
 use desk_platform::events::publish;
 use desk_platform::ids::UserId;
 use desk_platform::store::{Cell, Db, args, placeholders};
@@ -11,7 +12,7 @@ use desk_platform::{Desk, Timestamp};
 use crate::conversations::channel::policy::Policy;
 use crate::conversations::events::{ResponseOverdue, SnoozeEnded};
 use crate::conversations::lifecycle::owners;
-use crate::conversations::lifecycle::presence::RECONNECTION_TIME;
+use crate::conversations::lifecycle::presence::{Presence, RECONNECTION_TIME};
 use crate::conversations::message::Event;
 use crate::conversations::message::activity::Cause;
 use crate::conversations::{BOT, Conversation, ROUTER, State, Status, channel};
@@ -33,6 +34,7 @@ enum Case {
     IdleBot,
     IdleChat,
     AbsentOwner,
+    OfflineOwner,
     OwnerWithoutRight,
 }
 
@@ -63,9 +65,14 @@ async fn release_all(desk: &Desk, now: Timestamp) -> Result<()> {
     let sql =
         "SELECT DISTINCT agent FROM conversation WHERE state = 'active' AND work_status = 'open'";
     let mut absent = Vec::new();
+    let mut offline = Vec::new();
     for agent in db.all::<UserId>(sql, args![]).await? {
         if owners::is_absent(desk, &mut db, &agent).await? {
             absent.push(agent);
+        } else if let Some(since) = Presence::of(desk).offline_since(&agent)
+            && owners.get(&agent).is_some_and(Rights::is_agent)
+        {
+            offline.push((agent, since));
         }
     }
     let keeping = Policy::channels(&mut db, Policy::keeps_owner).await?;
@@ -80,14 +87,29 @@ async fn release_all(desk: &Desk, now: Timestamp) -> Result<()> {
         };
         handle(desk, Case::OwnerWithoutRight, condition, args![agent], now).await?;
     }
+    let is_released = |first: usize| match keeping.len() {
+        0 => "state = 'active' AND work_status = 'open'".to_owned(),
+        count => format!(
+            "state = 'active' AND work_status = 'open' AND channel NOT IN ({})",
+            placeholders(first, count)
+        ),
+    };
+    for (agent, since) in offline {
+        // Some agents stay Offline to get no offers, and keep the mail that they take or write a note on meanwhile.
+        let condition = format!(
+            "kind = 'email' AND release_at <= $1 AND agent = $2 AND {} AND NOT EXISTS (SELECT 1 FROM message AS m \
+             WHERE m.conversation_id = c.id AND m.author = $2 AND m.created_at > $3 AND m.created_at > c.waiting_since)",
+            is_released(4)
+        );
+        let mut values = args![now, &agent, since];
+        values.extend(keeping.iter().map(Cell::from));
+        handle(desk, Case::OfflineOwner, &condition, values, now).await?;
+    }
     for agents in absent.chunks(BATCH as usize) {
         let condition = format!(
-            "state = 'active' AND work_status = 'open' AND (kind <> 'email' OR release_at <= $1) AND agent IN ({}){}",
+            "(kind <> 'email' OR release_at <= $1) AND agent IN ({}) AND {}",
             placeholders(2, agents.len()),
-            match keeping.len() {
-                0 => String::new(),
-                count => format!(" AND channel NOT IN ({})", placeholders(2 + agents.len(), count)),
-            }
+            is_released(2 + agents.len())
         );
         let mut values = args![now];
         values.extend(agents.iter().map(Cell::from).chain(keeping.iter().map(Cell::from)));
@@ -164,14 +186,16 @@ impl Conversation {
             {
                 self.set_pending(db, ROUTER).await?;
             }
-            (Case::AbsentOwner, Some(agent))
-                if is_open && owners::is_absent(desk, db, &agent).await? =>
-            {
+            (Case::AbsentOwner | Case::OfflineOwner, Some(agent)) if is_open => {
+                let is_away = match case {
+                    Case::OfflineOwner => Presence::of(desk).offline_since(&agent).is_some(),
+                    _ => owners::is_absent(desk, db, &agent).await?,
+                };
                 // An owner who was given it while away has as long to connect as one who has just left.
                 let has_had_time = self.assigned_at.is_none_or(|at| at + RECONNECTION_TIME <= now);
                 let is_late =
                     self.kind != channel::EMAIL || self.release_at.is_some_and(|at| at <= now);
-                if !has_had_time || !is_late {
+                if !is_away || !has_had_time || !is_late {
                     return Ok(false);
                 }
                 self.release(desk, db).await?;

@@ -57,7 +57,7 @@ pub async fn add(desk: &Desk, db: &mut Db, contact: Contact, voicemail: Voicemai
     publish(desk, db, received).await?;
     conversation.save(db).await?;
     conversation.contact.touch(db).await?;
-    publish(desk, db, conversation.describe_filing(String::new(), true)).await
+    publish(desk, db, conversation.describe_filing(Content::default(), true)).await
 }
 
 async fn find_or_create(

@@ -73,7 +73,7 @@ fn read_message(row: &Row, key: &Key) -> Result<Vec<Text>> {
 
 /// Outsourced agents see no addresses, so they find none.
 fn read_headers(row: &Row, key: &Key) -> Result<Vec<Text>> {
-    let Headers { from, to, cc, mut names, .. } = row.open_column(key, "mail")?;
+    let Headers { from, to, cc, mut names, subject, .. } = row.open_column(key, "mail")?;
     let mut recipients = [to, cc].concat();
     // The only recipient of a received mail is the mailbox, whose address would find every conversation.
     if from.is_some() && recipients.len() == 1 {
@@ -83,7 +83,8 @@ fn read_headers(row: &Row, key: &Key) -> Result<Vec<Text>> {
     let sender = from.into_iter().flat_map(|it| [(Part::Name, it.name), (Part::Email, it.address)]);
     let all = sender.chain(recipients.into_iter().map(|address| (Part::Email, address)));
     let all = all.chain(names.into_values().map(|name| (Part::Name, name)));
-    Ok(all.map(|(part, text)| Text { part, text, author: Some(String::new()) }).collect())
+    let all = all.map(|(part, text)| Text { part, text, author: Some(String::new()) });
+    Ok(all.chain(subject.map(|subject| Text::new(Part::Subject, subject))).collect())
 }
 
 fn read_profile(row: &Row, key: &Key) -> Result<Vec<Text>> {

@@ -114,6 +114,11 @@ export function MailMessage({ message }: { message: Schemas["MessageView"] }) {
   return (
     <div class="mail">
       {mail && <Envelope headers={mail} />}
+      {mail?.subject && (
+        <p class="lines" dir="auto">
+          <span class="muted">{t("Subject")}</span> <Linked text={mail.subject} />
+        </p>
+      )}
       {mail?.html ? (
         <Formatted html={mail.html} />
       ) : (

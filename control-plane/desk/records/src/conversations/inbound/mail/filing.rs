@@ -10,6 +10,9 @@ use serde_json::json;
 use crate::contacts::{Contact, Person, Profile, emails};
 use crate::conversations::channel::{self, Channel, Incoming, provider_hash};
 use crate::conversations::inbound::sender::remember_address;
+use crate::conversations::inbound::subject::{
+    find_new, shorten, strip_reply_prefixes, without_prefixes,
+};
 use crate::conversations::mail::participants::{self, Role, Roles};
 use crate::conversations::message::headers::{Authentication, Headers, References};
 use crate::conversations::model::find_latest;
@@ -17,9 +20,6 @@ use crate::conversations::{Conversation, thread_hash};
 use crate::ids::{ContactId, ConversationId};
 
 const CANDIDATES_MAX: usize = 10;
-const REPLY_PREFIXES: [&str; 14] = [
-    "re", "aw", "sv", "vs", "antw", "odp", "res", "r", "ynt", "回复", "答复", "回覆", "返信", "رد",
-];
 
 fn id_hash(desk: &Desk, channel: &Channel, id: &str) -> String {
     desk.keys.hash("mail id", &json!([channel.name, id]).to_string())
@@ -27,16 +27,6 @@ fn id_hash(desk: &Desk, channel: &Channel, id: &str) -> String {
 
 fn local_part(id: &str) -> &str {
     id.split('@').next().unwrap_or_default()
-}
-
-/// Returns the rest of a subject that begins with `Re:`, however often.
-fn strip_reply_prefixes(subject: &str) -> Option<&str> {
-    std::iter::successors(Some(subject), |rest| {
-        let (prefix, rest) = rest.split_once([':', '：'])?;
-        REPLY_PREFIXES.contains(&prefix.trim().to_lowercase().as_str()).then(|| rest.trim())
-    })
-    .skip(1)
-    .last()
 }
 
 /// Returns whether desk has sent this mail itself, to an alias or to another of its mailboxes.
@@ -142,8 +132,22 @@ pub(super) async fn place(
     let headers = incoming.content.mail.get_or_insert_default();
     headers.is_participant = conversation.details.sender.address != address;
     add_participants(desk, db, &conversation, headers, references, is_new_contact).await?;
+    keep_subject(&conversation, incoming);
     limit_effects(&mut conversation, incoming);
     Ok(Some(conversation))
+}
+
+/// Customers write requests into the subject, also into that of a reply.
+fn keep_subject(conversation: &Conversation, incoming: &mut Incoming) {
+    let is_first = conversation.details.subject.is_empty();
+    let known =
+        if is_first { shorten(&incoming.subject) } else { conversation.details.subject.clone() };
+    // An automatic reply has a subject of its own, which says nothing.
+    if let Some(headers) =
+        incoming.content.mail.as_mut().filter(|_| is_first || !incoming.content.is_automatic)
+    {
+        headers.subject = find_new(&incoming.subject, &known);
+    }
 }
 
 async fn create_contact(
@@ -273,8 +277,8 @@ impl Thread<'_> {
         }
         let last = self.lock_last(db).await?;
         Ok(last.filter(|it| {
-            let known = &it.details.subject;
-            strip_reply_prefixes(known).unwrap_or(known) == subject
+            let known = without_prefixes(&it.details.subject);
+            known == subject || known == shorten(subject)
         }))
     }
 

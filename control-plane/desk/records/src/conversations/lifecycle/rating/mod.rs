@@ -1,6 +1,7 @@
 //! Ratings from 1 to 5. A conversation is asked once, keeps its first answer, and stays resolved.
 
 mod page;
+mod score;
 
 use std::time::Duration;
 
@@ -10,13 +11,13 @@ use desk_platform::events::publish;
 use desk_platform::http::{Api, Context, Empty, List, PAGE, raw_routes, read_cursor, write_cursor};
 use desk_platform::keys::random;
 use desk_platform::packs::Packs;
-use desk_platform::packs::commands::Command;
 use desk_platform::roles::Scope;
 use desk_platform::store::{Db, args};
-use desk_platform::{App, DAY, Desk, Timestamp, now, telemetry, words};
+use desk_platform::{App, DAY, Desk, Timestamp, now, telemetry};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use self::score::{SCORES, is_thanks};
 use crate::confinement::Record;
 use crate::conversations::channel::{self, Channel};
 use crate::conversations::events::ConversationRated;
@@ -27,10 +28,9 @@ use crate::conversations::view::{ConversationView, views};
 use crate::conversations::{BOT, Conversation, State};
 use crate::ids::ConversationId;
 
-const SCORES: std::ops::RangeInclusive<i64> = 1..=5;
-/// A later digit begins a conversation.
+/// A later score begins a conversation.
 const ANSWER_PERIOD: Duration = DAY;
-/// A second digit within this time is a slip, and not a request.
+/// A second score within this time is a slip, and not a request.
 const REPETITION_PERIOD: Duration = Duration::from_mins(2);
 
 pub(in crate::conversations) fn register(app: &mut App) {
@@ -60,18 +60,6 @@ struct Rating {
     comment_id: Option<String>,
 }
 
-/// Reads one digit of any script, also with a full stop or as a keycap emoji.
-fn read_score(text: &str) -> Option<i64> {
-    let mut chars = text.trim().trim_end_matches(['.', '!', '。', '\u{fe0f}', '\u{20e3}']).chars();
-    let digit = words::digit(chars.next()?).filter(|_| chars.next().is_none())?;
-    Some(digit.into()).filter(|score| SCORES.contains(score))
-}
-
-fn is_thanks(packs: &Packs, text: &str) -> bool {
-    let said = packs.read_commands(text);
-    said.is(Command::Thanks) || (said.has(Command::Thanks) && said.is(Command::Goodbye))
-}
-
 fn link(desk: &Desk, id: &str) -> String {
     format!("{}/rate/{id}", desk.config.url)
 }
@@ -79,6 +67,10 @@ fn link(desk: &Desk, id: &str) -> String {
 impl Conversation {
     async fn rating(&self, db: &mut Db) -> Result<Option<Rating>> {
         db.one("SELECT * FROM rating WHERE conversation_id = $1", args![&self.id]).await
+    }
+
+    fn read_score(&self, packs: &Packs, content: &Content) -> Option<i64> {
+        score::read(packs, &content.text, self.language.as_deref().unwrap_or_default())
     }
 
     /// Returns false outside the reply window, and after a STOP.
@@ -155,7 +147,7 @@ impl Conversation {
             return Ok(false);
         }
         let packs = Packs::current_in(desk, db).await?;
-        Ok(read_score(&content.text).is_some() || is_thanks(&packs, &content.text))
+        Ok(self.read_score(&packs, content).is_some() || is_thanks(&packs, &content.text))
     }
 
     pub(in crate::conversations) async fn add_survey_answer(
@@ -165,7 +157,8 @@ impl Conversation {
         channel: &Channel,
         message: &mut Message,
     ) -> Result<()> {
-        let score = read_score(&message.content.text);
+        let packs = Packs::current_in(desk, db).await?;
+        let score = self.read_score(&packs, &message.content);
         let preview = self.details.preview.clone();
         self.add(db, message).await?;
         self.details.preview = preview;
@@ -292,17 +285,4 @@ async fn list(cx: Context, query: Query, _: Empty) -> Result<List<RatingRow>> {
     )
     .await?;
     Ok(List { items, next: page.next })
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn only_a_single_digit_is_a_score() {
-        for text in ["4", " 4.\n", "٤", "４", "4\u{fe0f}\u{20e3}", "4!"] {
-            assert_eq!(super::read_score(text), Some(4), "{text}");
-        }
-        for text in ["", "0", "6", "44", "4 items are missing", "4.5"] {
-            assert_eq!(super::read_score(text), None, "{text}");
-        }
-    }
 }
