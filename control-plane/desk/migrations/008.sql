@@ -112,6 +112,7 @@ CREATE INDEX file_piece_upload ON file_piece (upload);
 
 -- What people see in place of an object's id. The row's id is KIND/OBJECT.
 CREATE TABLE display_name (id TEXT PRIMARY KEY, kind TEXT NOT NULL, object TEXT NOT NULL, name TEXT NOT NULL);
+
 -- Words are folded otherwise, so the search index and the terms of contacts are built anew.
 DELETE FROM meta WHERE id = 'search_swept';
 CREATE INDEX term_contact ON term (substr(id, 23));

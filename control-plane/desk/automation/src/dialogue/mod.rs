@@ -8,7 +8,7 @@ pub mod speech;
 use anyhow::Result;
 use desk_platform::Desk;
 use desk_platform::store::Db;
-use desk_platform::words::{digit, excerpt, words};
+use desk_platform::words::{digit, excerpt, is_phrase, tokens, words};
 use desk_records::conversations::lifecycle::outbound::send_automatic;
 use desk_records::conversations::message::{Content, Kind, Message, Source};
 use desk_records::conversations::{BOT, BotOutcome, Conversation};
@@ -200,10 +200,12 @@ pub(crate) fn with_ascii_digits(text: &str) -> String {
 
 /// Returns the choice that the first line of a text names, by one of its labels or else by its number.
 pub(crate) fn read_choice(text: &str, labels: &[Vec<&str>]) -> Option<usize> {
-    let read = |text: &str| words(text, false);
-    let said = Some(read(text.lines().next()?)).filter(|said| !said.is_empty())?;
-    let by_label = labels.iter().position(|labels| labels.iter().any(|label| read(label) == said));
-    by_label.or_else(|| (0..labels.len()).find(|index| said == [(index + 1).to_string()]))
+    let line = text.lines().next()?;
+    let said = tokens(line);
+    let is_said =
+        |label: &str| is_phrase(&said, label) && words(label, false) == words(line, false);
+    let by_label = labels.iter().position(|labels| labels.iter().any(|label| is_said(label)));
+    by_label.or_else(|| (0..labels.len()).find(|index| is_said(&(index + 1).to_string())))
 }
 
 /// Returns an e-mail's text without what it quotes and without its signature.
@@ -236,5 +238,6 @@ mod tests {
     #[test]
     fn a_label_that_is_a_number_counts_before_a_position() {
         assert_eq!(super::read_choice("2", &[vec!["5"], vec!["10"], vec!["2"]]), Some(2));
+        assert_eq!(super::read_choice("bàn", &[vec!["Bán"], vec!["Bàn"]]), Some(1));
     }
 }

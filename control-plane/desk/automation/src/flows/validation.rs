@@ -7,6 +7,7 @@ use desk_platform::config::parse_toml;
 use desk_platform::documents::Document;
 use desk_platform::error::{check_line, check_name, check_range, invalid};
 use desk_platform::language::Text;
+use desk_platform::names::{Kind, Names};
 use desk_platform::settings::Section as _;
 use desk_platform::store::{Db, args};
 use desk_platform::words::words;
@@ -333,12 +334,15 @@ pub(super) async fn check_stored(db: &mut Db) -> Result<()> {
 }
 
 pub(super) async fn find_users(db: &mut Db, reference: Reference<'_>) -> Result<Vec<String>> {
+    let names = Names::load(db, Kind::Flow).await?;
     let documents = Document::all(db, super::DOCUMENT).await?.into_iter();
     let users = documents.filter_map(|Document { name, text, .. }| {
         let flow = Flow::parse(&text).ok()?;
         let mut changes = flow.steps.values().flat_map(|step| &step.change);
         let is_used = flow.filter.uses(reference) || changes.any(|it| it.uses(reference));
-        is_used.then(|| format!("{} {name}", if flow.is_rule() { "rule" } else { "flow" }))
+        is_used.then(|| {
+            format!("{} {}", if flow.is_rule() { "rule" } else { "flow" }, names.get(&name))
+        })
     });
     Ok(users.collect())
 }

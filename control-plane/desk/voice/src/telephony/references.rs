@@ -70,20 +70,20 @@ pub(super) async fn check_unused(
     name: &str,
 ) -> Result<()> {
     let users = find_users(desk, snapshot, kind, name).await?;
+    let mut db = desk.store.read().await?;
+    let names = names::load_all(&mut db).await?;
+    let shown = names.get(&kind.id(name)).map_or(name, String::as_str);
     if !users.is_empty() {
-        let names = names::load_all(&mut desk.store.read().await?).await?;
         let show = |key: &String| {
             let (kind, id) = key.split_once('/').unwrap_or_default();
             format!("{kind} {}", names.get(key).map_or(id, String::as_str))
         };
         let users = Vec::from_iter(users.iter().map(show)).join(", ");
-        let name = names.get(&kind.id(name)).map_or(name, String::as_str);
-        let detail = format!("{} {name} is used by {users}", kind.name());
+        let detail = format!("{} {shown} is used by {users}", kind.name());
         bail!(conflict("IN_USE", detail, "change those first"));
     }
     if kind == Kind::Queue {
-        let mut db = desk.store.read().await?;
-        references::check_unused(desk, &mut db, Reference::Queue(name), name).await?;
+        references::check_unused(desk, &mut db, Reference::Queue(name), shown).await?;
     }
     let is_last = kind == Kind::Queue && snapshot.centre.iter().all(|it| it.queues.len() == 1);
     ensure!(!is_last, conflict("IN_USE", "a centre needs a queue", "create another one first"));

@@ -1,7 +1,7 @@
 //! Messages that steer the bot, or answer what it has asked.
 
 use desk_platform::packs::commands::Command;
-use desk_platform::words::{has_phrase, tokens, words};
+use desk_platform::words::{has_phrase, is_phrase, tokens, words};
 use desk_records::conversations::BotOutcome;
 
 use super::{Action, Decision, Need};
@@ -198,8 +198,8 @@ impl Decision<'_> {
 
     pub(super) fn courtesy(&mut self) -> Option<Action> {
         let settings = &self.bot.settings;
-        let said = words(&self.query(), false);
-        let is_one_of = |phrases: &[String]| phrases.iter().any(|it| words(it, false) == said);
+        let said = tokens(&self.query());
+        let is_one_of = |phrases: &[String]| phrases.iter().any(|it| is_phrase(&said, it));
         let last = self.last_replies().pop().unwrap_or_default().text;
         if is_one_of(&settings.greeting_words) {
             let is_repeated = last == self.phrase(&settings.welcome);
