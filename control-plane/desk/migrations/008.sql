@@ -116,3 +116,8 @@ CREATE TABLE display_name (id TEXT PRIMARY KEY, kind TEXT NOT NULL, object TEXT 
 -- Words are folded otherwise, so the search index and the terms of contacts are built anew.
 DELETE FROM meta WHERE id = 'search_swept';
 CREATE INDEX term_contact ON term (substr(id, 23));
+-- What a model makes of the customer's last words: negative, neutral or positive.
+ALTER TABLE conversation ADD COLUMN sentiment TEXT;
+ALTER TABLE transcript ADD COLUMN sentiment TEXT;
+CREATE INDEX conversation_sentiment ON conversation (sentiment) WHERE sentiment IS NOT NULL;
+CREATE INDEX transcript_sentiment ON transcript (sentiment) WHERE sentiment IS NOT NULL;

@@ -1,9 +1,10 @@
-//! What desk computes for campaigns and for workforce planning. It has no I/O.
+//! What desk computes for campaigns, workforce planning and sentiment. It has no I/O.
 
 pub mod adherence;
 pub mod congestion;
 pub mod erlang;
 pub mod forecast;
+pub mod linear;
 pub mod machines;
 pub mod pacing;
 pub mod roster;

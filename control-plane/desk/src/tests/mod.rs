@@ -97,6 +97,7 @@ mod routes;
 mod rules;
 mod saved_reports;
 mod search;
+mod sentiment;
 mod site;
 mod speech;
 mod statements;

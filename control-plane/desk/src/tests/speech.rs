@@ -143,13 +143,10 @@ async fn a_call_is_scored_overruled_exported_and_erased(site: Site) {
 async fn a_market_pack_adds_its_notice_and_retention(site: Site) {
     let site = with_engines(&site).await;
     site.put("market/DE", preset("DE"), None).await.ok();
-    let german = talk(&site, 1, PHONE, &["Hello", "This is not great"]).await;
+    let german = talk(&site, 1, PHONE, &["Hello"]).await;
     let other = talk(&site, 2, "+12025550123", &["Hello"]).await;
     let assist = site.api.get(&format!("/v1/assist/{german}")).await;
-    assert_eq!(
-        [&assist["sentiment"], &assist["required"][2]["name"]],
-        ["negative", "recording_notice"]
-    );
+    assert_eq!(assist["required"][2]["name"], "recording_notice");
     assert!(site.api.get(&format!("/v1/assist/{other}")).await["required"][2].is_null());
     desk_operations::privacy::apply_retention(&site.desk, now() + 181 * DAY).await.unwrap();
     for table in ["transcript", "evaluation"] {

@@ -6,10 +6,11 @@ use desk_platform::App;
 use desk_platform::engines::chat;
 use desk_platform::error::{conflict, no_engine, unavailable};
 use desk_platform::http::{Api, Context, Empty, Id};
-use desk_platform::packs::{Locale, Packs};
+use desk_platform::packs::Packs;
 use desk_platform::redaction::MASK;
 use desk_platform::roles::Scope;
 use desk_platform::settings::{Section as _, Settings};
+use desk_records::conversations::Sentiment;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -19,22 +20,10 @@ use crate::transcripts::utterance::Speaker;
 
 const ARTICLES_MAX: usize = 3;
 const QUESTION_TURNS: usize = 3;
-const COUNTED_TURNS: usize = 5;
-/// A negation turns a word around from this many words before it.
-const NEGATION_REACH: usize = 3;
 /// An article with less than this share of the bot's `min_score` is not worth a look.
 const SUGGESTION_SHARE: f32 = 0.5;
 /// Speech has many words that no article has, and each lowers a score by words.
 const WORD_SUGGESTION_SHARE: f32 = 0.2;
-
-#[derive(Serialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-#[schemars(rename = "Sentiment")]
-enum WordBalance {
-    Negative,
-    Neutral,
-    Positive,
-}
 
 #[derive(Serialize, JsonSchema)]
 struct RequiredPhrase {
@@ -46,9 +35,10 @@ struct RequiredPhrase {
 
 #[derive(Serialize, JsonSchema)]
 struct Assistance {
-    /// Whether the customer's last five turns have more of the locale pack's `positive` or `negative` words. This count
-    /// does not measure sentiment, and is `neutral` for most complaints. Null until the customer has said something.
-    sentiment: Option<WordBalance>,
+    /// Null unless a model has judged the customer's words, which happens shortly after they arrive.
+    sentiment: Option<Sentiment>,
+    /// What to say if the sentiment is negative, in the customer's language. Null if its pack has no such phrase.
+    empathy: Option<String>,
     articles: Vec<Article>,
     /// Null once the agent has said something. `{agent}` stands for the agent's name.
     greeting: Option<String>,
@@ -80,30 +70,6 @@ fn routes(api: &mut Api) {
         "Have the chat model draft a summary of a call or a conversation",
         summarize,
     );
-}
-
-fn count_listed_words(turns: &[&Turn], locale: &Locale<'_>) -> Option<WordBalance> {
-    let mut balance = 0;
-    for Turn { tokens, .. } in turns.iter().rev().take(COUNTED_TURNS) {
-        let positive = locale.all(|pack| &pack.positive).map(|phrase| (phrase, 1));
-        for (phrase, value) in
-            positive.chain(locale.all(|pack| &pack.negative).map(|phrase| (phrase, -1)))
-        {
-            for at in phrase.find(tokens) {
-                let before = tokens
-                    .get(at.start.saturating_sub(NEGATION_REACH)..at.start)
-                    .unwrap_or_default();
-                let is_negated = locale.all(|pack| &pack.negations).any(|word| word.is_in(before));
-                balance += if is_negated { -value } else { value };
-            }
-        }
-    }
-    let result = match balance {
-        ..0 => WordBalance::Negative,
-        0 => WordBalance::Neutral,
-        1.. => WordBalance::Positive,
-    };
-    (!turns.is_empty()).then_some(result)
 }
 
 async fn suggest_articles(cx: &Context, turns: &[&Turn], language: &str) -> Result<Vec<Article>> {
@@ -139,7 +105,8 @@ async fn read(cx: Context, Id { id }: Id, _: Empty) -> Result<Assistance> {
     });
     let forbidden = find_forbidden(&dialogue.turns, &locale).into_iter();
     Ok(Assistance {
-        sentiment: count_listed_words(&said, &packs.locale(&dialogue.languages.customer)),
+        sentiment: dialogue.sentiment,
+        empathy: packs.locale(&dialogue.languages.customer).empathy(&register).map(Into::into),
         greeting: locale
             .greeting(&register)
             .filter(|_| of(Speaker::Agent).next().is_none())

@@ -10,7 +10,7 @@ use desk_platform::store::{Db, args};
 use desk_platform::{Desk, Timestamp};
 use desk_records::contacts::Contact;
 use desk_records::conversations::message::{Event, Kind, Message};
-use desk_records::conversations::{BOT, Conversation};
+use desk_records::conversations::{BOT, Conversation, Sentiment};
 use desk_records::ids::{CallId, ContactId};
 use serde::Deserialize;
 
@@ -66,6 +66,7 @@ pub(crate) struct Dialogue {
     /// Some speech was not transcribed.
     pub is_partial: bool,
     pub turns: Vec<Turn>,
+    pub sentiment: Option<Sentiment>,
 }
 
 #[derive(Deserialize)]
@@ -92,6 +93,7 @@ impl Dialogue {
             ended_at: conversation.closed_at,
             is_partial: false,
             turns: messages.into_iter().filter_map(Turn::of_message).collect(),
+            sentiment: conversation.sentiment,
             contact: conversation.contact,
         }))
     }
@@ -125,6 +127,7 @@ impl Dialogue {
             ended_at,
             is_partial,
             turns: turns.collect(),
+            sentiment: transcript.sentiment,
         }))
     }
 

@@ -1,4 +1,4 @@
-//! desk's features for calls, and those that read a call and a conversation alike: assist and quality.
+//! desk's features for calls, and those that read a call and a conversation alike: assist, sentiment and quality.
 
 mod dialogue;
 
@@ -14,5 +14,6 @@ cfg_if::features! { if #[cfg(true)] {
     pub mod transcripts;
     mod voice_bot;
     mod quality;
+    mod sentiment;
     mod assist;
 }}

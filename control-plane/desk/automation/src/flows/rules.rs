@@ -14,7 +14,9 @@ use desk_platform::store::{self, Db, args};
 use desk_platform::words::{has_phrase, tokens};
 use desk_platform::{App, Desk, MINUTE, Timestamp, template};
 use desk_records::conversations::channel::EMAIL;
-use desk_records::conversations::events::{ConversationClosed, MessageFiled, ResponseOverdue};
+use desk_records::conversations::events::{
+    ConversationClosed, CustomerUpset, MessageFiled, ResponseOverdue,
+};
 use desk_records::conversations::{CloseReason, Conversation, RULE, Row, State, labels};
 use desk_records::ids::ConversationId;
 use serde::{Deserialize, Serialize};
@@ -33,6 +35,7 @@ pub(super) fn register(app: &mut App) {
     app.on(handle_closure);
     app.on(handle_overdue);
     app.on(handle_renaming);
+    app.on(handle_upset);
     app.job::<StartRules>();
     app.deadlines(|desk, now| Box::pin(handle_idle(desk, now)));
 }
@@ -199,6 +202,10 @@ async fn handle_overdue(desk: &Desk, db: &mut Db, overdue: &ResponseOverdue) -> 
     schedule(desk, db, &overdue.conversation_id, Trigger::ConversationOverdue).await
 }
 
+async fn handle_upset(desk: &Desk, db: &mut Db, upset: &CustomerUpset) -> Result<()> {
+    schedule(desk, db, &upset.conversation_id, Trigger::ConversationUpset).await
+}
+
 #[derive(Serialize, Deserialize)]
 pub(super) struct StartRules {
     conversation: ConversationId,
@@ -218,6 +225,7 @@ impl Job for StartRules {
             Trigger::ConversationClosed => {
                 it.state == State::Closed && it.close_reason != Some(CloseReason::Spam)
             }
+            Trigger::ConversationUpset => it.state != State::Closed,
             _ => it.is_overdue,
         };
         if db.run("DELETE FROM job WHERE id = $1", args![job]).await? > 0

@@ -38,6 +38,8 @@ pub(super) enum Trigger {
     MessageReceived,
     #[serde(rename = "conversation.overdue")]
     ConversationOverdue,
+    #[serde(rename = "conversation.upset")]
+    ConversationUpset,
     #[serde(rename = "conversation.idle")]
     ConversationIdle,
     #[serde(rename = "conversation.closed")]

@@ -14,7 +14,9 @@ use desk_platform::roles::Scope;
 use desk_platform::settings::Section as _;
 use desk_platform::store::args;
 use desk_platform::{App, DAY, HOUR, MINUTE, Timestamp, millis, now};
-use desk_records::ids::{ContactId, ConversationId};
+use desk_records::confinement::Record;
+use desk_records::conversations::Sentiment;
+use desk_records::ids::{CallId, ContactId, ConversationId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -53,6 +55,7 @@ struct LiveConversation {
     queue: String,
     medium: String,
     is_overdue: bool,
+    sentiment: Option<Sentiment>,
     /// The number of its agent's open conversations.
     agent_total: i64,
 }
@@ -71,8 +74,10 @@ struct LiveShift {
 struct Live {
     now: Timestamp,
     lines: Vec<LiveLine>,
-    /// The eight most urgent open conversations of each agent.
+    /// Eight open conversations of each agent: those with an upset customer, and then the most urgent.
     conversations: Vec<LiveConversation>,
+    /// Up to 1,000 calls in progress whose customer seems upset.
+    upset_calls: Vec<CallId>,
     /// Who is rostered now.
     shifts: Vec<LiveShift>,
 }
@@ -111,11 +116,18 @@ async fn read(cx: Context, _: NoParams, _: Empty) -> Result<Live> {
     let own = cx.principal.queue_condition("c.queue");
     let conversations = format!(
         "SELECT * FROM (SELECT c.id, c.number, c.contact_id, c.agent, c.queue, c.kind AS medium, c.is_overdue, \
-        COUNT(*) OVER (PARTITION BY c.agent) AS agent_total, ROW_NUMBER() OVER (PARTITION BY c.agent \
-        ORDER BY c.is_overdue DESC, c.rank_at + COALESCE(c.due_at - c.waiting_since, 0), c.id) AS place \
+        c.sentiment, COUNT(*) OVER (PARTITION BY c.agent) AS agent_total, ROW_NUMBER() OVER (PARTITION BY c.agent \
+        ORDER BY CASE WHEN c.sentiment = 'negative' THEN 0 ELSE 1 END, \
+        c.is_overdue DESC, c.rank_at + COALESCE(c.due_at - c.waiting_since, 0), c.id) AS place \
         FROM conversation AS c JOIN contact ON contact.id = c.contact_id \
         WHERE c.state = 'active' AND c.work_status = 'open' AND c.agent IS NOT NULL AND contact.is_minor <= $1 AND {own}) AS ranked \
         WHERE place <= $2 ORDER BY agent, place"
+    );
+    // COALESCE makes it use the index of the open transcripts, which are far fewer than the negative ones.
+    let upset_calls = format!(
+        "SELECT call.id FROM transcript JOIN call ON call.id = transcript.id WHERE transcript.state = 'open' \
+         AND COALESCE(transcript.sentiment, '') = 'negative' AND call.ended_at IS NULL AND {} LIMIT 1000",
+        Record::Call.condition(&cx.principal, "call")
     );
     // An interval lasts at most five minutes.
     let shifts = format!(
@@ -138,6 +150,7 @@ async fn read(cx: Context, _: NoParams, _: Empty) -> Result<Live> {
         now,
         lines,
         conversations: db.all(&conversations, args![reads_minors, CONVERSATIONS_PER_AGENT]).await?,
+        upset_calls: db.all(&upset_calls, args![]).await?,
         shifts: db.all(&shifts, args![now - 2 * DAY, now]).await?,
     })
 }

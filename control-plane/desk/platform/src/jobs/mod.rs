@@ -40,18 +40,26 @@ pub enum Queue {
     Interactive,
     Transcription,
     Review,
+    Sentiment,
 }
 
 /// The queues of each group of workers, and its size. A slow receiver delays no erasure, and neither delays a reply.
-const WORKERS: [(&[Queue], usize); 5] = [
+const WORKERS: [(&[Queue], usize); 6] = [
     (&[Queue::General, Queue::Webhook, Queue::Interactive], 3),
     (&[Queue::General, Queue::Interactive], 1),
     (&[Queue::Interactive], 8),
     (&[Queue::Transcription], 3),
     (&[Queue::Review], 2),
+    (&[Queue::Sentiment], 2),
 ];
-pub const ALL_QUEUES: &[Queue] =
-    &[Queue::General, Queue::Webhook, Queue::Interactive, Queue::Transcription, Queue::Review];
+pub const ALL_QUEUES: &[Queue] = &[
+    Queue::General,
+    Queue::Webhook,
+    Queue::Interactive,
+    Queue::Transcription,
+    Queue::Review,
+    Queue::Sentiment,
+];
 
 /// Its fields are stored, and instances of the previous release may read them.
 #[async_trait]
@@ -117,7 +125,7 @@ impl Workers {
         match queues {
             [Queue::Interactive] => &self.interactive,
             // These poll, so that they use up no signal for a job that they do not take.
-            [Queue::Transcription | Queue::Review] => &self.slow,
+            [Queue::Transcription | Queue::Review | Queue::Sentiment] => &self.slow,
             _ => &self.general,
         }
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use schemars::JsonSchema;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use self::calling::MarketRules;
 use self::commands::CommandIndex;
@@ -48,6 +49,8 @@ pub type Required = BTreeMap<String, Vec<Phrase>>;
 #[serde(default, deny_unknown_fields)]
 pub struct LocalePack {
     greetings: BTreeMap<String, String>,
+    /// What an agent may say to an upset customer, by form of address.
+    empathy: BTreeMap<String, String>,
     triggers: Vec<Phrase>,
     code_triggers: Vec<Phrase>,
     reference_words: Vec<Phrase>,
@@ -60,9 +63,16 @@ pub struct LocalePack {
     vocabulary: BTreeMap<Phrase, Vec<Phrase>>,
     required: Option<Required>,
     pub forbidden: Vec<Phrase>,
-    pub positive: Vec<Phrase>,
-    pub negative: Vec<Phrase>,
-    pub negations: Vec<Phrase>,
+    /// Like the next two, a word list of 0.4.0 that nothing reads any more.
+    #[serde(rename = "positive")]
+    #[schemars(skip)]
+    _positive: IgnoredAny,
+    #[serde(rename = "negative")]
+    #[schemars(skip)]
+    _negative: IgnoredAny,
+    #[serde(rename = "negations")]
+    #[schemars(skip)]
+    _negations: IgnoredAny,
     person_phrases: Vec<Phrase>,
     cancel_phrases: Vec<Phrase>,
     repeat_phrases: Vec<Phrase>,
@@ -287,6 +297,10 @@ impl<'a> Locale<'a> {
 
     pub fn greeting(&self, register: &str) -> Option<&'a str> {
         self.own.iter().find_map(|pack| pack.greetings.get(register)).map(String::as_str)
+    }
+
+    pub fn empathy(&self, register: &str) -> Option<&'a str> {
+        self.own.iter().find_map(|pack| pack.empathy.get(register)).map(String::as_str)
     }
 
     /// Nobody is held to English phrases in another language.

@@ -31,8 +31,8 @@ use self::lifecycle::{outbound, presence, rating};
 use self::message::attachments;
 use self::model::timing;
 pub use self::model::{
-    BotOutcome, CloseReason, Conversation, Details, Priority, Row, State, Status, events, labels,
-    references, thread_hash, upgrade,
+    BotOutcome, CloseReason, Conversation, Details, Priority, Row, Sentiment, State, Status,
+    events, labels, references, thread_hash, upgrade,
 };
 use self::routing::deadlines;
 use crate::personal_data;

@@ -15,6 +15,7 @@ use desk_platform::store::{Db, args, label};
 use desk_records::calls::{CallReport, Source, store_call};
 use desk_records::confinement::Record;
 use desk_records::contacts::Contact;
+use desk_records::conversations::Sentiment;
 use desk_records::conversations::message::Translation;
 use desk_records::ids::CallId;
 use schemars::JsonSchema;
@@ -78,6 +79,8 @@ pub(crate) struct CallTranscript {
     language: String,
     agent_language: String,
     translation: Option<TranslationMode>,
+    /// Null unless a model has judged the customer's words.
+    sentiment: Option<Sentiment>,
     /// In the order of their starts.
     pub utterances: Vec<UtteranceView>,
 }
@@ -145,6 +148,7 @@ pub(crate) async fn view(cx: &Context, call: &CallId) -> Result<CallTranscript> 
         language: languages.customer,
         agent_language: languages.agent,
         translation: transcript.translation,
+        sentiment: transcript.sentiment,
         utterances: utterances.into_iter().map(Into::into).collect(),
     })
 }

@@ -27,13 +27,14 @@ use desk_platform::store::{Db, args};
 use desk_platform::{App, Desk, Timestamp, now};
 use desk_records::calls::events::{CallCreated, CallTicketReported, RecordingStored};
 use desk_records::contacts::Person;
+use desk_records::conversations::Sentiment;
 use desk_records::ids::{CallId, ContactId};
 use desk_records::personal_data;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The kind of change that concerns only a call's transcript.
-const PART: &str = "transcript";
+pub(crate) const PART: &str = "transcript";
 pub const WHOLE_CALL: std::ops::Range<Timestamp> = Timestamp::MIN..Timestamp::MAX;
 
 pub struct TranscriptCompleted {
@@ -110,6 +111,7 @@ pub struct Transcript {
     language: Option<String>,
     agent_language: Option<String>,
     translation: Option<TranslationMode>,
+    pub sentiment: Option<Sentiment>,
 }
 
 #[derive(Clone)]

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::Result;
+use desk_platform::events::publish;
 use desk_platform::keys::Key;
 use desk_platform::packs::Packs;
 use desk_platform::redaction::MASK;
@@ -44,6 +45,11 @@ pub enum Status {
     /// The engine has failed, or was behind.
     Missing,
     Final,
+}
+
+/// A finished utterance of the customer is stored.
+pub(crate) struct CustomerSpoke {
+    pub call_id: CallId,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -191,6 +197,12 @@ pub async fn add(desk: &Desk, call: &CallId, new: Utterance) -> Result<Option<Ut
             utterance.store(&mut db, call, &key).await?;
         }
         stored = stored.or((utterance.id == id).then_some(utterance));
+    }
+    if stored
+        .as_ref()
+        .is_some_and(|it| it.speaker == Speaker::Customer && it.status == Status::Final)
+    {
+        publish(desk, &mut db, CustomerSpoke { call_id: call.clone() }).await?;
     }
     db.commit().await?;
     Ok(stored)

@@ -2,12 +2,10 @@
 
 use desk_platform::error::read_email;
 use desk_platform::words::excerpt;
-use desk_records::conversations::message::headers::{Author, Forward};
+use desk_records::conversations::message::headers::{Author, FROM_NAMES, Forward};
 
 const PREFIXES: [&str; 11] =
     ["fwd", "fw", "wg", "tr", "rv", "enc", "doorst", "转发", "轉寄", "転送", "إعادة توجيه"];
-const FROM: [&str; 10] =
-    ["from", "von", "de", "da", "van", "от", "من", "发件人", "寄件者", "差出人"];
 const NAME_CHARS_MAX: usize = 20;
 
 /// Splits `Name: value`, also if it is quoted or bold.
@@ -25,7 +23,7 @@ pub(super) fn strip_prefix(subject: &str) -> Option<&str> {
 
 /// Reads `Name <address>` and `Name [mailto:address]`.
 fn read_author(line: &str) -> Option<Author> {
-    let (_, value) = split_field(line).filter(|(name, _)| FROM.contains(&name.as_str()))?;
+    let (_, value) = split_field(line).filter(|(name, _)| FROM_NAMES.contains(&name.as_str()))?;
     let mut words = value.split(|c: char| c.is_whitespace() || "<>[]():\"".contains(c));
     let address = read_email("", words.rfind(|word| word.contains('@'))?).ok()?;
     let name = value.split(['<', '[']).next().filter(|name| !name.contains('@'));

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use desk_platform::error::Refusal;
+use desk_platform::events::publish;
 use desk_platform::redaction::MASK;
 use desk_platform::store::{Db, args};
 use desk_platform::{Desk, journal, now};
@@ -10,6 +11,7 @@ use super::files::fetch_later;
 use super::{Reception, redaction};
 use crate::conversations::channel::Incoming;
 use crate::conversations::channel::adapter::Revision;
+use crate::conversations::events::MessageRevised;
 use crate::conversations::message::activity::{Activity, Cause};
 use crate::conversations::message::context::MessageContext;
 use crate::conversations::message::{Content, Edit, Kind, Message, Status};
@@ -80,6 +82,9 @@ async fn apply(
     conversation.update(db, &message).await?;
     conversation.refresh_excerpts(db).await?;
     conversation.save(db).await?;
+    if message.kind == Kind::Inbound {
+        publish(desk, db, MessageRevised { row: conversation.row.clone() }).await?;
+    }
     if needs_answer { announce_edit(desk, db, &conversation, &message).await } else { Ok(()) }
 }
 

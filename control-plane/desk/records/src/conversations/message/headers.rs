@@ -9,6 +9,23 @@ use serde::{Deserialize, Serialize};
 /// Of one mail, in To, Cc and Bcc together.
 pub const RECIPIENTS_MAX: usize = 50;
 
+/// The names that mail programs give the sender's line above a quoted or forwarded mail, in lower case.
+pub const FROM_NAMES: [&str; 13] = [
+    "from",
+    "von",
+    "de",
+    "da",
+    "van",
+    "dari",
+    "từ",
+    "จาก",
+    "от",
+    "من",
+    "发件人",
+    "寄件者",
+    "差出人",
+];
+
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "MailAuthentication")]

@@ -34,6 +34,16 @@ pub struct MessageFiled {
     pub may_reply: bool,
 }
 
+/// A customer has edited or deleted a message.
+pub struct MessageRevised {
+    pub row: Row,
+}
+
+/// The conversation's sentiment has become negative.
+pub struct CustomerUpset {
+    pub conversation_id: ConversationId,
+}
+
 #[derive(Serialize)]
 pub struct ConversationRated {
     pub conversation_id: ConversationId,

@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 
 use self::events::ConversationCreated;
 pub(super) use self::row::Origin;
-pub use self::row::{BotOutcome, Row, State};
+pub use self::row::{BotOutcome, Row, Sentiment, State};
 pub use self::status::{CloseReason, Priority, Status};
 use super::channel::policy::Policy;
 use super::channel::{self, Channel, Sender};

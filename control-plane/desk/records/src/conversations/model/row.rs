@@ -31,6 +31,15 @@ pub enum BotOutcome {
     Abandoned,
 }
 
+/// What a model makes of a customer's last words. `negative` means that the customer seems upset.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Sentiment {
+    Negative,
+    Neutral,
+    Positive,
+}
+
 #[derive(Clone, Deserialize)]
 pub struct Row {
     pub id: ConversationId,
@@ -75,6 +84,8 @@ pub struct Row {
     pub(in crate::conversations) awaited_case_id: Option<CaseId>,
     pub is_forward: bool,
     pub(in crate::conversations) transferred_by: Option<String>,
+    /// Saving the conversation does not write it.
+    pub sentiment: Option<Sentiment>,
 }
 
 /// Where a new conversation comes from, and the queue that it goes to.
@@ -127,6 +138,7 @@ impl Row {
             awaited_case_id: None,
             is_forward: false,
             transferred_by: None,
+            sentiment: None,
         }
     }
 

@@ -13,7 +13,7 @@ use desk_platform::store::{Cell, Db, args, placeholders};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{CloseReason, Conversation, Priority, Row, State, Status, labels};
+use super::{CloseReason, Conversation, Priority, Row, Sentiment, State, Status, labels};
 use crate::confinement::Record;
 use crate::contacts::{Contact, Person};
 use crate::ids::{CaseId, ContactId, ConversationId};
@@ -69,6 +69,8 @@ pub struct ConversationView {
     transferred_by: Option<String>,
     /// The length of the last voicemail.
     voicemail_s: Option<u32>,
+    /// Null unless a model has judged the customer's words.
+    sentiment: Option<Sentiment>,
 }
 
 impl Conversation {
@@ -151,6 +153,7 @@ impl Conversation {
             question: self.details.question.clone(),
             transferred_by: self.transferred_by().map(str::to_owned),
             voicemail_s: self.details.voicemail_s,
+            sentiment: self.sentiment,
         })
     }
 }

@@ -20,7 +20,7 @@ import {
 import { type Actions, useActionsSummary } from "../../records/conversations/summary";
 import { NumberLink } from "../../records/tickets/number-link";
 import { canOwn, useTargets } from "../../records/tickets/targets";
-import { SummaryButton } from "../knowledge/assist";
+import { SummaryButton, UpsetHint } from "../knowledge/assist";
 import { type Change, type Changer, isMine, mayHandle, refreshConversation } from "./changes";
 import { Editor } from "./editor";
 import { focusEditor, offerEditor } from "./focus";
@@ -150,11 +150,13 @@ interface ComposerProps {
   changer: Changer;
   /** The customer's language, while translation is on. */
   to?: string;
+  /** What to say to an upset customer. */
+  empathy?: string | null;
   onTyping: (mode: Mode) => void;
 }
 
 /** Give it the conversation as its key. */
-export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
+export function Composer({ transcript, changer, to, empathy, onTyping }: ComposerProps) {
   const { conversation, reply_until, templates, mail } = transcript;
   const { id } = conversation;
   const { draft, isSaved, error: saveError } = useDraft(id);
@@ -245,10 +247,20 @@ export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
     refocus();
   };
   const submit = (change?: Change) => disabled || action.run(() => send(change));
+  const isEmpathyUsed = [draft.reply, ...transcript.messages.map(({ text }) => text)].some(
+    (text) => empathy && text.includes(empathy),
+  );
   const wanted = to ? language : (conversation.language ?? language);
   return (
     <div ref={root} class={`composer ${mode} ${isMail ? "letter" : ""}`}>
       {!canReply && <CallBackNotice transcript={transcript} changer={changer} />}
+      {conversation.sentiment === "negative" && conversation.state !== "closed" && (
+        // A translated reply is written in the agent's language.
+        <UpsetHint
+          phrase={isEmpathyUsed ? undefined : empathy}
+          onUse={isNote || to ? undefined : insert}
+        />
+      )}
       <Modes
         mode={mode}
         reply={canReply && (conversation.is_forward ? t("Reply to the third party") : t("Reply"))}

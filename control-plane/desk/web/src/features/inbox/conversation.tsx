@@ -89,7 +89,12 @@ export function ConversationPanes({ id, back }: { id: string; back: string }) {
         ) : (
           <Loaded query={query}>
             {(transcript) => (
-              <Thread transcript={transcript} changer={changer} language={from || undefined} />
+              <Thread
+                transcript={transcript}
+                changer={changer}
+                language={from || undefined}
+                empathy={assistance?.empathy}
+              />
             )}
           </Loaded>
         )}

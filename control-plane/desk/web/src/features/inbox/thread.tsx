@@ -52,9 +52,10 @@ interface ThreadProps {
   changer: Changer;
   /** The customer's language, while translation is on. */
   language?: string;
+  empathy?: string | null;
 }
 
-export function Thread({ transcript, changer, language }: ThreadProps) {
+export function Thread({ transcript, changer, language, empathy }: ThreadProps) {
   const { conversation } = transcript;
   const mayWrite = can("conversations");
   const { others, typed } = useViewing(mayWrite ? conversation : undefined);
@@ -65,7 +66,13 @@ export function Thread({ transcript, changer, language }: ThreadProps) {
       <MessageLog transcript={transcript} from={language} onForward={forward} />
       <Others conversation={conversation} others={others} />
       {mayWrite && (
-        <Composer transcript={transcript} changer={changer} to={language} onTyping={typed} />
+        <Composer
+          transcript={transcript}
+          changer={changer}
+          to={language}
+          empathy={empathy}
+          onTyping={typed}
+        />
       )}
     </>
   );

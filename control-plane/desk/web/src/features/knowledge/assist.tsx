@@ -50,6 +50,24 @@ export function PhraseAlerts({ assistance, isOver }: { assistance?: Assistance; 
   );
 }
 
+/** `onUse` gets the suggested phrase. */
+export function UpsetHint(props: { phrase?: string | null; onUse?: (phrase: string) => void }) {
+  const { phrase, onUse } = props;
+  return (
+    <div class="upset row small" role="status">
+      <p class="grow secondary">
+        <Status tone="warn" word={t("The customer seems upset.")} />{" "}
+        {phrase && <bdi>“{phrase}”</bdi>}
+      </p>
+      {phrase && onUse && (
+        <Button kind="link" onClick={() => onUse(phrase)}>
+          {t("Use this phrase")}
+        </Button>
+      )}
+    </div>
+  );
+}
+
 const showArticle = ({ title, text }: Schemas["Article"]) =>
   dialog.set(
     <Dialog title={title}>

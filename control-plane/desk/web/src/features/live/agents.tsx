@@ -58,6 +58,8 @@ interface AgentsProps {
   rostered: string[];
   /** Their tickets. */
   longCalls: string[];
+  /** Their ids. */
+  upsetCalls: string[];
   now: number;
   onError: (message: string) => void;
 }
@@ -111,19 +113,27 @@ const shownConversations = ({ items, conversations }: Row) =>
 const link = (href: string) => (can("contacts") ? href : undefined);
 const inboxOf = ({ id }: Row) => url`/inbox/all?agent=${id}`;
 
-function ItemChip(props: { item: Item; name?: string; isLong: boolean; now: number }) {
-  const { item, name, isLong, now } = props;
+interface ItemChipProps {
+  item: Item;
+  name?: string;
+  isLong: boolean;
+  isUpset: boolean;
+  now: number;
+}
+
+function ItemChip({ item, name, isLong, isUpset, now }: ItemChipProps) {
   const call = isTestCall(item) ? "" : callIdOf(item);
   const isRunning = isCall(item) && item.state !== "offered" && item.state !== "wrap_up";
   const notes = [
     !isCall(item) && queueName(item.queue),
     isRunning && duration(now - (item.answered_at ?? item.since)),
     isRunning && isLong && t("Long call"),
+    isRunning && isUpset && t("Upset"),
     isRunning && (item.capture?.paused ?? item.recording_paused) && t("Recording paused"),
   ];
   return (
     <a
-      class={isRunning && isLong ? "chip warn" : "chip"}
+      class={isRunning && (isLong || isUpset) ? "chip warn" : "chip"}
       href={call ? link(url`/calls/${call}`) : undefined}
       title={queueName(item.queue)}
     >
@@ -138,18 +148,23 @@ function ItemChip(props: { item: Item; name?: string; isLong: boolean; now: numb
 
 function ConversationChip({ conversation, name }: { conversation: Conversation; name?: string }) {
   const { id, number, contact_id, medium, is_overdue } = conversation;
+  const isUpset = conversation.sentiment === "negative";
   const unnamed = medium === "chat" || !number ? visitorName(contact_id) : `#${number}`;
   return (
-    <a class={is_overdue ? "chip danger" : "chip"} href={link(url`/conversations/${id}`)}>
+    <a
+      class={is_overdue ? "chip danger" : isUpset ? "chip warn" : "chip"}
+      href={link(url`/conversations/${id}`)}
+    >
       <Icon name={iconOf(medium)} kind="small" />
       <bdi class="truncate">{name || unnamed}</bdi>
       {is_overdue && `· ${t("Overdue")}`}
+      {isUpset && ` · ${t("Upset")}`}
     </a>
   );
 }
 
 export function Agents(props: AgentsProps) {
-  const { centre, done, rostered, longCalls, now, onError } = props;
+  const { centre, done, rostered, longCalls, upsetCalls, now, onError } = props;
   const [shown, setShown] = useParam("agents", "all");
   const all = rowsOf(props, useUserNames());
   const inGroup = (group: string) => all.filter((row) => group === "all" || groupOf(row) === group);
@@ -196,6 +211,7 @@ export function Agents(props: AgentsProps) {
             item={item}
             name={contactName(contactOf(item))}
             isLong={longCalls.includes(item.ticket)}
+            isUpset={upsetCalls.includes(callIdOf(item))}
             now={now}
           />
         ))}

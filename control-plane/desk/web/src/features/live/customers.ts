@@ -31,6 +31,7 @@ export interface Customer {
   due: number | null;
   /** The customer expects no answer at once, as after an e-mail. */
   isDeferred: boolean;
+  isUpset: boolean;
   /** The agent whose phone rings. */
   offeredTo?: string | null;
 }
@@ -58,6 +59,7 @@ function describeConversation(conversation: Schemas["ConversationView"]) {
 
 interface Sources {
   calls: WaitingTicket[];
+  upsetCalls: string[];
   lines: Line[];
   queues: Schemas["Queue"][];
   queue: string;
@@ -65,7 +67,8 @@ interface Sources {
 }
 
 /** Returns the most urgent first. */
-export function useCustomers({ calls, lines, queues, queue, now }: Sources): Customer[] {
+export function useCustomers(sources: Sources): Customer[] {
+  const { calls, upsetCalls, lines, queues, queue, now } = sources;
   const callers = [...new Set(calls.flatMap((call) => contactOf(call) ?? []))].sort().join();
   const params = can("contacts") ? { queue, callers } : null;
   const stored = useLatestQuery("GET /v1/live/waiting", params, 2 * LIVE).data;
@@ -88,6 +91,8 @@ export function useCustomers({ calls, lines, queues, queue, now }: Sources): Cus
       since: call.entered_at,
       due: target === undefined || isDeferred ? null : call.entered_at + target * 1000,
       isDeferred,
+      // A waiting ticket names its call only in its id.
+      isUpset: upsetCalls.some((id) => call.ticket.startsWith(`CA${id}-`)),
       offeredTo: call.offered_to,
     };
   };
@@ -104,6 +109,7 @@ export function useCustomers({ calls, lines, queues, queue, now }: Sources): Cus
     since: conversation.waiting_since ?? conversation.updated_at,
     due: conversation.due_at,
     isDeferred: conversation.medium === "email" || isCall(conversation.medium),
+    isUpset: conversation.sentiment === "negative",
   });
   return [...calls.map(ofCall), ...(stored?.conversations ?? []).map(ofConversation)]
     .filter((customer) => !queue || customer.queue === queue)

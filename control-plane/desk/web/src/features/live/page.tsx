@@ -41,7 +41,8 @@ export function LivePage() {
   });
   const lines = all.filter(isShown);
   const calls = centre.waiting.filter(isCall);
-  const customers = useCustomers({ calls, lines, queues, queue, now });
+  const upsetCalls = live.data?.upset_calls ?? [];
+  const customers = useCustomers({ calls, upsetCalls, lines, queues, queue, now });
   const shifts = live.data?.shifts.filter(isShown) ?? [];
   // Until the router has answered, everybody would seem to be absent.
   const showsLate = (shifts.length > 0 || summary?.next_shift) && centre.queues.size > 0;
@@ -96,6 +97,7 @@ export function LivePage() {
             done={today?.done ?? {}}
             rostered={shifts.map((shift) => shift.agent)}
             longCalls={alerts.flatMap((alert) => alert.ticket ?? [])}
+            upsetCalls={upsetCalls}
             now={now}
             onError={setRefusal}
           />

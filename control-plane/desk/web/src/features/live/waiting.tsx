@@ -1,4 +1,4 @@
-import { Button, Card, type Columns, Icon, Status, Table, url } from "ui";
+import { Badge, Button, Card, type Columns, Icon, Status, Table, url } from "ui";
 import { useParam } from "ui/router";
 import type { Agent } from "voxmesh";
 import { can, useUserNames } from "../../platform/api";
@@ -36,11 +36,12 @@ export function Waiting({ customers, total, queue, socket, now }: WaitingProps) 
     );
   };
   const columns: Columns<Customer> = {
-    [t("Customer")]: ({ icon, medium, name, href }) => (
+    [t("Customer")]: ({ icon, medium, name, href, isUpset }) => (
       <a class="row name" href={href}>
         <Icon name={icon} kind="muted" />
         <span class="hidden">{medium}</span>
         <bdi class="truncate">{name}</bdi>
+        {isUpset && <Badge tone="warn" word={t("Upset")} />}
       </a>
     ),
     [t("About")]: ({ about }) => (about ? <bdi class="secondary">{about}</bdi> : undefined),

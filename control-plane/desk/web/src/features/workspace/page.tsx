@@ -35,7 +35,7 @@ import { useCallAgent } from "../../records/tickets/supervision";
 import { PreviewBar, preview } from "../campaigns/preview";
 import { Composer, editableTicket } from "../customer/notes";
 import { CustomerPane } from "../customer/pane";
-import { Assist, PhraseAlerts, useAssistance } from "../knowledge/assist";
+import { Assist, PhraseAlerts, UpsetHint, useAssistance } from "../knowledge/assist";
 import { useOwnVoicemail, VoicemailNotice } from "./call-back";
 import { DroppedNotice } from "./dropped";
 import { TestCallOffer } from "./test-call";
@@ -163,6 +163,9 @@ export function CallPanes() {
               {!isOver && <TriggerAlert transcript={transcript} />}
               {awaited && <DroppedNotice id={awaited} />}
               {voicemail && <VoicemailNotice href={voicemail} />}
+              {!isOver && transcript?.sentiment === "negative" && (
+                <UpsetHint phrase={assistance?.empathy} />
+              )}
               <PhraseAlerts assistance={assistance} isOver={isOver && said > 0} />
             </div>
             <Composer

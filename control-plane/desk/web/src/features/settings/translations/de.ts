@@ -50,6 +50,7 @@ export const catalogue: typeof es = {
     "Eine Konversation bleibt beim Bearbeiter, auch wenn er offline ist",
   "A customer asks for it": "Ein Kunde fragt danach",
   "A customer of {0} in {1} has waited for {2}.": "Ein Kunde von {0} in {1} wartet seit {2}.",
+  "A customer seems upset": "Ein Kunde wirkt verärgert",
   "A customer writes": "Ein Kunde schreibt",
   "A flow asks questions, calls your systems and opens cases.":
     "Ein Flow stellt Fragen, ruft Ihre Systeme auf und eröffnet Fälle.",
@@ -604,8 +605,6 @@ export const catalogue: typeof es = {
   "Needed hours": "Benötigte Stunden",
   "Needed no reply": "Keine Antwort nötig",
   "Needs attention": "Handlungsbedarf",
-  Negations: "Verneinungen",
-  "Negative words": "Negative Wörter",
   Never: "Nie",
   "Never call again": "Nie wieder anrufen",
   "New Year's Day": "Neujahr",
@@ -648,6 +647,7 @@ export const catalogue: typeof es = {
     "Diese Öffnungszeiten werden noch nirgends verwendet und haben daher keine Wirkung.",
   "Nothing was recorded. Check the microphone.":
     "Es wurde nichts aufgenommen. Prüfen Sie das Mikrofon.",
+  "Notice upset customers": "Verärgerte Kunden erkennen",
   "Numbers of emergency services": "Nummern von Notdiensten",
   "Numbers to ring": "Anzurufende Nummern",
   "OAuth login": "OAuth-Anmeldung",
@@ -678,8 +678,6 @@ export const catalogue: typeof es = {
   "Only report": "Nur melden",
   "Only supervisors read what customers have written":
     "Nur Supervisoren lesen, was Kunden geschrieben haben",
-  "Only the API counts these words. They do not measure sentiment.":
-    "Nur die API zählt diese Wörter. Sie messen keine Stimmung.",
   "Only these may show the widget.": "Nur diese dürfen das Widget anzeigen.",
   "Only while the queue is open": "Nur solange die Warteschlange geöffnet ist",
   "Open a new case": "Neuen Fall eröffnen",
@@ -708,12 +706,12 @@ export const catalogue: typeof es = {
   "Phone numbers": "Telefonnummern",
   Phrases: "Formulierungen",
   "Phrases and handover": "Formulierungen und Übergabe",
+  "Phrases for upset customers": "Sätze für verärgerte Kunden",
   "Plain text": "Nur Text",
   "Planned: {0}": "Geplant: {0}",
   "Play it in all languages, one after the other": "In allen Sprachen nacheinander abspielen",
   "Play the prompt (times)": "Ansage abspielen (Anzahl)",
   "Please wait…": "Bitte warten…",
-  "Positive words": "Positive Wörter",
   "Predictive and agentless calls": "Prädiktive Anrufe und Anrufe ohne Agenten",
   "Predictive: more calls than free agents": "Prädiktiv: mehr Anrufe als freie Agenten",
   "Prefer the last agent for (days)": "Letzten Agenten bevorzugen für (Tage)",
@@ -920,6 +918,8 @@ export const catalogue: typeof es = {
   "The bot's model": "Modell des Bots",
   "The bot's model is missing, so the bot compares only words and misses many questions.":
     "Das Modell des Bots fehlt. Er vergleicht daher nur Wörter und versteht viele Fragen nicht.",
+  "The bot's model, or else the chat model, judges only what adult customers say or write. Turning it off deletes the results.":
+    "Das Modell des Bots oder sonst das Chatmodell beurteilt nur, was erwachsene Kunden sagen oder schreiben. Das Ausschalten löscht die Ergebnisse.",
   "The built-in packs apply": "Es gelten die integrierten Pakete",
   "The caller ID fails STIR/SHAKEN": "Die Anruferkennung besteht STIR/SHAKEN nicht",
   "The caller ID is no valid number": "Die Anruferkennung ist keine gültige Nummer",
@@ -1081,6 +1081,7 @@ export const catalogue: typeof es = {
   Unknown: "Unbekannt",
   "Until the case has the status": "Bis der Fall diesen Status hat",
   "Upload a sound file": "Audiodatei hochladen",
+  Upset: "Verärgert",
   "Use a connector": "Konnektor verwenden",
   "Use a mirror": "Spiegelserver verwenden",
   "Use the default": "Standard verwenden",

@@ -49,6 +49,7 @@ export const catalogue = {
     "La conversación sigue con su responsable aunque esté desconectado",
   "A customer asks for it": "Un cliente lo pide",
   "A customer of {0} in {1} has waited for {2}.": "Un cliente de {0} en {1} lleva {2} esperando.",
+  "A customer seems upset": "Un cliente parece molesto",
   "A customer writes": "Un cliente escribe",
   "A flow asks questions, calls your systems and opens cases.":
     "Un flujo hace preguntas, llama a sus sistemas y abre casos.",
@@ -601,8 +602,6 @@ export const catalogue = {
   "Needed hours": "Horas necesarias",
   "Needed no reply": "No requería respuesta",
   "Needs attention": "Requiere atención",
-  Negations: "Negaciones",
-  "Negative words": "Palabras negativas",
   Never: "Nunca",
   "Never call again": "No volver a llamar",
   "New Year's Day": "Año Nuevo",
@@ -644,6 +643,7 @@ export const catalogue = {
   "Nothing uses these hours yet, so they have no effect.":
     "Nada usa aún este horario, así que no tiene efecto.",
   "Nothing was recorded. Check the microphone.": "No se grabó nada. Compruebe el micrófono.",
+  "Notice upset customers": "Detectar clientes molestos",
   "Numbers of emergency services": "Números de los servicios de emergencia",
   "Numbers to ring": "Números a los que llamar",
   "OAuth login": "Acceso con OAuth",
@@ -674,8 +674,6 @@ export const catalogue = {
   "Only report": "Solo informar",
   "Only supervisors read what customers have written":
     "Solo los supervisores leen lo que han escrito los clientes",
-  "Only the API counts these words. They do not measure sentiment.":
-    "Solo la API cuenta estas palabras. No miden el sentimiento.",
   "Only these may show the widget.": "Solo estos pueden mostrar el widget.",
   "Only while the queue is open": "Solo mientras la cola está abierta",
   "Open a new case": "Abrir un caso nuevo",
@@ -704,13 +702,13 @@ export const catalogue = {
   "Phone numbers": "Números de teléfono",
   Phrases: "Frases",
   "Phrases and handover": "Frases y traspaso",
+  "Phrases for upset customers": "Frases para clientes molestos",
   "Plain text": "Texto sin formato",
   "Planned: {0}": "Previsto: {0}",
   "Play it in all languages, one after the other":
     "Reproducirla en todos los idiomas, uno tras otro",
   "Play the prompt (times)": "Reproducir la locución (veces)",
   "Please wait…": "Espere…",
-  "Positive words": "Palabras positivas",
   "Predictive and agentless calls": "Llamadas predictivas y sin agente",
   "Predictive: more calls than free agents": "Predictivo: más llamadas que agentes libres",
   "Prefer the last agent for (days)": "Preferir al último agente durante (días)",
@@ -916,6 +914,8 @@ export const catalogue = {
   "The bot's model": "Modelo del bot",
   "The bot's model is missing, so the bot compares only words and misses many questions.":
     "Falta el modelo del bot, así que solo compara palabras y no entiende muchas preguntas.",
+  "The bot's model, or else the chat model, judges only what adult customers say or write. Turning it off deletes the results.":
+    "El modelo del bot o, en su defecto, el modelo de chat evalúa solo lo que dicen o escriben los clientes adultos. Al desactivarlo se borran los resultados.",
   "The built-in packs apply": "Se aplican los paquetes incluidos",
   "The caller ID fails STIR/SHAKEN": "El identificador no supera STIR/SHAKEN",
   "The caller ID is no valid number": "El identificador no es un número válido",
@@ -1076,6 +1076,7 @@ export const catalogue = {
   Unknown: "Desconocido",
   "Until the case has the status": "Hasta que el caso tenga el estado",
   "Upload a sound file": "Subir un archivo de audio",
+  Upset: "Molesto",
   "Use a connector": "Usar un conector",
   "Use a mirror": "Usar un servidor espejo",
   "Use the default": "Usar el valor predeterminado",

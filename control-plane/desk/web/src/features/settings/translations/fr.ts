@@ -51,6 +51,7 @@ export const catalogue: typeof es = {
     "Une conversation reste chez un responsable hors ligne",
   "A customer asks for it": "Un client le demande",
   "A customer of {0} in {1} has waited for {2}.": "Un client de {0} dans {1} attend depuis {2}.",
+  "A customer seems upset": "Un client semble mécontent",
   "A customer writes": "Un client écrit",
   "A flow asks questions, calls your systems and opens cases.":
     "Un scénario pose des questions, appelle vos systèmes et ouvre des dossiers.",
@@ -606,8 +607,6 @@ export const catalogue: typeof es = {
   "Needed hours": "Heures nécessaires",
   "Needed no reply": "Sans réponse nécessaire",
   "Needs attention": "À vérifier",
-  Negations: "Négations",
-  "Negative words": "Mots négatifs",
   Never: "Jamais",
   "Never call again": "Ne plus jamais appeler",
   "New Year's Day": "Jour de l’An",
@@ -649,6 +648,7 @@ export const catalogue: typeof es = {
   "Nothing uses these hours yet, so they have no effect.":
     "Rien n’utilise encore ces horaires : ils sont donc sans effet.",
   "Nothing was recorded. Check the microphone.": "Rien n’a été enregistré. Vérifiez le microphone.",
+  "Notice upset customers": "Repérer les clients mécontents",
   "Numbers of emergency services": "Numéros des services d’urgence",
   "Numbers to ring": "Numéros à faire sonner",
   "OAuth login": "Connexion OAuth",
@@ -679,8 +679,6 @@ export const catalogue: typeof es = {
   "Only report": "Signaler seulement",
   "Only supervisors read what customers have written":
     "Seuls les superviseurs lisent ce que les clients ont écrit",
-  "Only the API counts these words. They do not measure sentiment.":
-    "Seule l’API compte ces mots. Ils ne mesurent pas le sentiment.",
   "Only these may show the widget.": "Seuls ces sites peuvent afficher le widget.",
   "Only while the queue is open": "Seulement quand la file est ouverte",
   "Open a new case": "Ouvrir un nouveau dossier",
@@ -709,13 +707,13 @@ export const catalogue: typeof es = {
   "Phone numbers": "Numéros de téléphone",
   Phrases: "Phrases",
   "Phrases and handover": "Phrases et passage à un agent",
+  "Phrases for upset customers": "Phrases pour les clients mécontents",
   "Plain text": "Texte brut",
   "Planned: {0}": "Prévu : {0}",
   "Play it in all languages, one after the other":
     "Le diffuser dans toutes les langues, l’une après l’autre",
   "Play the prompt (times)": "Diffusions du guide vocal",
   "Please wait…": "Veuillez patienter…",
-  "Positive words": "Mots positifs",
   "Predictive and agentless calls": "Appels prédictifs et sans agent",
   "Predictive: more calls than free agents": "Prédictif : plus d’appels que d’agents libres",
   "Prefer the last agent for (days)": "Privilégier le dernier agent pendant (jours)",
@@ -924,6 +922,8 @@ export const catalogue: typeof es = {
   "The bot's model": "Modèle du bot",
   "The bot's model is missing, so the bot compares only words and misses many questions.":
     "Le modèle du bot est absent : il ne compare que les mots et manque de nombreuses questions.",
+  "The bot's model, or else the chat model, judges only what adult customers say or write. Turning it off deletes the results.":
+    "Le modèle du bot, ou à défaut le modèle de chat, évalue seulement ce que disent ou écrivent les clients majeurs. La désactivation supprime les résultats.",
   "The built-in packs apply": "Les packs intégrés s’appliquent",
   "The caller ID fails STIR/SHAKEN": "Le numéro présenté échoue à STIR/SHAKEN",
   "The caller ID is no valid number": "Le numéro présenté n’est pas valide",
@@ -1087,6 +1087,7 @@ export const catalogue: typeof es = {
   Unknown: "Inconnu",
   "Until the case has the status": "Jusqu’à ce que le dossier ait le statut",
   "Upload a sound file": "Charger un fichier son",
+  Upset: "Mécontent",
   "Use a connector": "Utiliser un connecteur",
   "Use a mirror": "Utiliser un miroir",
   "Use the default": "Utiliser la valeur par défaut",

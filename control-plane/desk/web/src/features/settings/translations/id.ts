@@ -49,6 +49,7 @@ export const catalogue: typeof es = {
   "A conversation stays with an owner who is offline": "Percakapan tetap pada pemilik yang offline",
   "A customer asks for it": "Pelanggan memintanya",
   "A customer of {0} in {1} has waited for {2}.": "Pelanggan {0} di {1} telah menunggu selama {2}.",
+  "A customer seems upset": "Pelanggan tampak kesal",
   "A customer writes": "Pelanggan mengirim pesan",
   "A flow asks questions, calls your systems and opens cases.":
     "Alur mengajukan pertanyaan, memanggil sistem Anda, dan membuka kasus.",
@@ -595,8 +596,6 @@ export const catalogue: typeof es = {
   "Needed hours": "Jam dibutuhkan",
   "Needed no reply": "Tidak perlu balasan",
   "Needs attention": "Perlu perhatian",
-  Negations: "Kata ingkar",
-  "Negative words": "Kata negatif",
   Never: "Tidak pernah",
   "Never call again": "Jangan pernah telepon lagi",
   "New Year's Day": "Tahun Baru",
@@ -638,6 +637,7 @@ export const catalogue: typeof es = {
   "Nothing uses these hours yet, so they have no effect.":
     "Belum ada yang memakai jam operasional ini, jadi belum berpengaruh.",
   "Nothing was recorded. Check the microphone.": "Tidak ada yang terekam. Periksa mikrofon.",
+  "Notice upset customers": "Kenali pelanggan yang kesal",
   "Numbers of emergency services": "Nomor layanan darurat",
   "Numbers to ring": "Nomor yang dihubungi",
   "OAuth login": "Login OAuth",
@@ -668,8 +668,6 @@ export const catalogue: typeof es = {
   "Only report": "Laporkan saja",
   "Only supervisors read what customers have written":
     "Hanya supervisor yang membaca tulisan pelanggan",
-  "Only the API counts these words. They do not measure sentiment.":
-    "Hanya API yang menghitung kata-kata ini. Ini tidak mengukur sentimen.",
   "Only these may show the widget.": "Hanya situs ini yang boleh menampilkan widget.",
   "Only while the queue is open": "Hanya saat antrean buka",
   "Open a new case": "Buka kasus baru",
@@ -698,12 +696,12 @@ export const catalogue: typeof es = {
   "Phone numbers": "Nomor telepon",
   Phrases: "Frasa",
   "Phrases and handover": "Frasa dan penyerahan ke agen",
+  "Phrases for upset customers": "Kalimat untuk pelanggan yang kesal",
   "Plain text": "Teks biasa",
   "Planned: {0}": "Direncanakan: {0}",
   "Play it in all languages, one after the other": "Putar dalam semua bahasa, berurutan",
   "Play the prompt (times)": "Putar pesan pemandu (kali)",
   "Please wait…": "Harap tunggu…",
-  "Positive words": "Kata positif",
   "Predictive and agentless calls": "Panggilan prediktif dan tanpa agen",
   "Predictive: more calls than free agents":
     "Prediktif: panggilan lebih banyak daripada agen tersedia",
@@ -910,6 +908,8 @@ export const catalogue: typeof es = {
   "The bot's model": "Model bot",
   "The bot's model is missing, so the bot compares only words and misses many questions.":
     "Model bot belum ada, jadi bot hanya membandingkan kata dan melewatkan banyak pertanyaan.",
+  "The bot's model, or else the chat model, judges only what adult customers say or write. Turning it off deletes the results.":
+    "Model bot, atau model chat jika tidak ada, hanya menilai ucapan atau tulisan pelanggan dewasa. Menonaktifkannya akan menghapus hasilnya.",
   "The built-in packs apply": "Paket bawaan berlaku",
   "The caller ID fails STIR/SHAKEN": "ID penelepon gagal STIR/SHAKEN",
   "The caller ID is no valid number": "ID penelepon bukan nomor yang valid",
@@ -1068,6 +1068,7 @@ export const catalogue: typeof es = {
   Unknown: "Tidak diketahui",
   "Until the case has the status": "Sampai kasus berstatus",
   "Upload a sound file": "Unggah file suara",
+  Upset: "Kesal",
   "Use a connector": "Gunakan konektor",
   "Use a mirror": "Gunakan mirror",
   "Use the default": "Gunakan bawaan",

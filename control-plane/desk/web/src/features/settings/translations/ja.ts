@@ -51,6 +51,7 @@ export const catalogue: typeof es = {
   "A customer asks for it": "顧客が希望した",
   "A customer of {0} in {1} has waited for {2}.":
     "{1} で {0} が担当するお客様が {2} 待っています。",
+  "A customer seems upset": "顧客が不満を示している",
   "A customer writes": "顧客からメッセージが届いた",
   "A flow asks questions, calls your systems and opens cases.":
     "フローは、質問、システムの呼び出し、ケースの作成を行います。",
@@ -586,8 +587,6 @@ export const catalogue: typeof es = {
   "Needed hours": "必要時間",
   "Needed no reply": "返信不要",
   "Needs attention": "要確認",
-  Negations: "否定語",
-  "Negative words": "ネガティブな語",
   Never: "しない",
   "Never call again": "今後発信しない",
   "New Year's Day": "元日",
@@ -629,6 +628,7 @@ export const catalogue: typeof es = {
     "この営業時間はまだどこにも使われていないため、効果がありません。",
   "Nothing was recorded. Check the microphone.":
     "何も録音されませんでした。マイクを確認してください。",
+  "Notice upset customers": "不満のある顧客を検知する",
   "Numbers of emergency services": "緊急機関の番号",
   "Numbers to ring": "呼び出す番号",
   "OAuth login": "OAuthログイン",
@@ -658,8 +658,6 @@ export const catalogue: typeof es = {
   "Only report": "報告のみ",
   "Only supervisors read what customers have written":
     "顧客が書いた内容はスーパーバイザーのみ閲覧できます",
-  "Only the API counts these words. They do not measure sentiment.":
-    "これらの語はAPIでのみ集計されます。感情を測るものではありません。",
   "Only these may show the widget.": "ここに指定したサイトのみウィジェットを表示できます。",
   "Only while the queue is open": "キューの受付中のみ",
   "Open a new case": "新規ケースを作成",
@@ -688,12 +686,12 @@ export const catalogue: typeof es = {
   "Phone numbers": "電話番号",
   Phrases: "フレーズ",
   "Phrases and handover": "フレーズと引き継ぎ",
+  "Phrases for upset customers": "不満のある顧客への言葉",
   "Plain text": "プレーンテキスト",
   "Planned: {0}": "予定：{0}",
   "Play it in all languages, one after the other": "全言語で順番に再生する",
   "Play the prompt (times)": "ガイダンスの再生回数",
   "Please wait…": "お待ちください…",
-  "Positive words": "ポジティブな語",
   "Predictive and agentless calls": "プレディクティブ発信とエージェントレス発信",
   "Predictive: more calls than free agents": "プレディクティブ：空きエージェント数より多く発信",
   "Prefer the last agent for (days)": "前回のエージェントを優先する日数",
@@ -899,6 +897,8 @@ export const catalogue: typeof es = {
   "The bot's model": "ボットのモデル",
   "The bot's model is missing, so the bot compares only words and misses many questions.":
     "ボットのモデルがないため、単語だけを比較しており、多くの質問を理解できません。",
+  "The bot's model, or else the chat model, judges only what adult customers say or write. Turning it off deletes the results.":
+    "ボットのモデル（なければチャットモデル）が、成人の顧客の発言と文章だけを判定します。オフにすると結果は削除されます。",
   "The built-in packs apply": "組み込みのパックが適用されます",
   "The caller ID fails STIR/SHAKEN": "発信者番号がSTIR/SHAKENの検証に失敗した",
   "The caller ID is no valid number": "発信者番号が有効な番号ではない",
@@ -1054,6 +1054,7 @@ export const catalogue: typeof es = {
   Unknown: "不明",
   "Until the case has the status": "ケースが次のステータスになるまで",
   "Upload a sound file": "音声ファイルをアップロード",
+  Upset: "不満",
   "Use a connector": "コネクターを使用",
   "Use a mirror": "ミラーを使う",
   "Use the default": "既定値を使用",

@@ -50,6 +50,7 @@ export const catalogue: typeof es = {
     "A conversa permanece com o responsável que está offline",
   "A customer asks for it": "Um cliente pede",
   "A customer of {0} in {1} has waited for {2}.": "Um cliente de {0} em {1} espera há {2}.",
+  "A customer seems upset": "Um cliente parece insatisfeito",
   "A customer writes": "Um cliente escreve",
   "A flow asks questions, calls your systems and opens cases.":
     "Um fluxo faz perguntas, aciona seus sistemas e abre casos.",
@@ -605,8 +606,6 @@ export const catalogue: typeof es = {
   "Needed hours": "Horas necessárias",
   "Needed no reply": "Não exigiu resposta",
   "Needs attention": "Requer atenção",
-  Negations: "Negações",
-  "Negative words": "Palavras negativas",
   Never: "Nunca",
   "Never call again": "Nunca mais ligar",
   "New Year's Day": "Ano-Novo",
@@ -647,6 +646,7 @@ export const catalogue: typeof es = {
   "Nothing uses these hours yet, so they have no effect.":
     "Nada usa este horário ainda, por isso ele não tem efeito.",
   "Nothing was recorded. Check the microphone.": "Nada foi gravado. Verifique o microfone.",
+  "Notice upset customers": "Detectar clientes insatisfeitos",
   "Numbers of emergency services": "Números de serviços de emergência",
   "Numbers to ring": "Números a chamar",
   "OAuth login": "Login com OAuth",
@@ -677,8 +677,6 @@ export const catalogue: typeof es = {
   "Only report": "Somente relatar",
   "Only supervisors read what customers have written":
     "Somente supervisores leem o que os clientes escreveram",
-  "Only the API counts these words. They do not measure sentiment.":
-    "Somente a API conta estas palavras. Elas não medem sentimento.",
   "Only these may show the widget.": "Somente estes podem exibir o widget.",
   "Only while the queue is open": "Somente enquanto a fila estiver aberta",
   "Open a new case": "Abrir novo caso",
@@ -707,13 +705,13 @@ export const catalogue: typeof es = {
   "Phone numbers": "Números de telefone",
   Phrases: "Frases",
   "Phrases and handover": "Frases e transbordo",
+  "Phrases for upset customers": "Frases para clientes insatisfeitos",
   "Plain text": "Texto simples",
   "Planned: {0}": "Planejado: {0}",
   "Play it in all languages, one after the other":
     "Reproduzir em todos os idiomas, um após o outro",
   "Play the prompt (times)": "Reproduzir a locução (vezes)",
   "Please wait…": "Aguarde…",
-  "Positive words": "Palavras positivas",
   "Predictive and agentless calls": "Chamadas preditivas e sem agente",
   "Predictive: more calls than free agents": "Preditiva: mais chamadas que agentes livres",
   "Prefer the last agent for (days)": "Preferir o último agente por (dias)",
@@ -918,6 +916,8 @@ export const catalogue: typeof es = {
   "The bot's model": "Modelo do bot",
   "The bot's model is missing, so the bot compares only words and misses many questions.":
     "Falta o modelo do bot, então ele só compara palavras e não entende muitas perguntas.",
+  "The bot's model, or else the chat model, judges only what adult customers say or write. Turning it off deletes the results.":
+    "O modelo do bot ou, na falta dele, o modelo de chat avalia apenas o que os clientes adultos dizem ou escrevem. Desativar exclui os resultados.",
   "The built-in packs apply": "Valem os pacotes integrados",
   "The caller ID fails STIR/SHAKEN": "O número de origem falha no STIR/SHAKEN",
   "The caller ID is no valid number": "O número de origem não é válido",
@@ -1076,6 +1076,7 @@ export const catalogue: typeof es = {
   Unknown: "Desconhecido",
   "Until the case has the status": "Até o caso ter o status",
   "Upload a sound file": "Carregar arquivo de som",
+  Upset: "Insatisfeito",
   "Use a connector": "Usar um conector",
   "Use a mirror": "Usar um espelho",
   "Use the default": "Usar o padrão",

@@ -1022,6 +1022,7 @@ export const catalogue: Catalogue = {
   "The customer rated it {0} of 5.": "قيّمها العميل بـ {0} من 5.",
   "The customer reacted with {0}": "تفاعل العميل بـ {0}",
   "The customer removed a reaction.": "أزال العميل تفاعلًا.",
+  "The customer seems upset.": "يبدو أن العميل مستاء.",
   "The customer speaks": "لغة العميل",
   "The customer wants no more SMS.": "لا يريد العميل مزيدًا من رسائل SMS.",
   "The customer's message opened it.": "فتحتها رسالة العميل.",
@@ -1181,6 +1182,7 @@ export const catalogue: Catalogue = {
   Use: "الاستخدام",
   "Use single keys in the inbox. Press ? to list them.":
     "استخدم مفاتيح مفردة في صندوق الوارد. اضغط ? لعرضها.",
+  "Use this phrase": "استخدام هذه العبارة",
   "Use this tab": "استخدام علامة التبويب هذه",
   User: "المستخدم",
   Users: "المستخدمون",

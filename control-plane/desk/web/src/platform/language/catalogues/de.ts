@@ -1045,6 +1045,7 @@ export const catalogue: Catalogue = {
   "The customer rated it {0} of 5.": "Der Kunde hat mit {0} von 5 bewertet.",
   "The customer reacted with {0}": "Der Kunde hat mit {0} reagiert",
   "The customer removed a reaction.": "Der Kunde hat eine Reaktion entfernt.",
+  "The customer seems upset.": "Der Kunde wirkt verärgert.",
   "The customer speaks": "Der Kunde spricht",
   "The customer wants no more SMS.": "Der Kunde möchte keine SMS mehr.",
   "The customer's message opened it.": "Durch die Nachricht des Kunden geöffnet.",
@@ -1213,6 +1214,7 @@ export const catalogue: Catalogue = {
   Use: "Verwendung",
   "Use single keys in the inbox. Press ? to list them.":
     "Einzeltasten im Posteingang verwenden. Drücken Sie ? für eine Übersicht.",
+  "Use this phrase": "Diesen Satz verwenden",
   "Use this tab": "Diesen Tab verwenden",
   User: "Benutzer",
   Users: "Benutzer",

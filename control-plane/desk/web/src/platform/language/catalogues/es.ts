@@ -1034,6 +1034,7 @@ export const catalogue: Catalogue = {
   "The customer rated it {0} of 5.": "El cliente la valoró con {0} de 5.",
   "The customer reacted with {0}": "El cliente reaccionó con {0}",
   "The customer removed a reaction.": "El cliente quitó una reacción.",
+  "The customer seems upset.": "El cliente parece molesto.",
   "The customer speaks": "El cliente habla",
   "The customer wants no more SMS.": "El cliente no quiere más SMS.",
   "The customer's message opened it.": "El mensaje del cliente la abrió.",
@@ -1201,6 +1202,7 @@ export const catalogue: Catalogue = {
   Use: "Uso",
   "Use single keys in the inbox. Press ? to list them.":
     "Usar atajos de una sola tecla en la bandeja. Pulse ? para verlos.",
+  "Use this phrase": "Usar esta frase",
   "Use this tab": "Usar esta pestaña",
   User: "Usuario",
   Users: "Usuarios",

@@ -1040,6 +1040,7 @@ export const catalogue: Catalogue = {
   "The customer rated it {0} of 5.": "Le client a donné la note de {0} sur 5.",
   "The customer reacted with {0}": "Le client a réagi avec {0}",
   "The customer removed a reaction.": "Le client a retiré une réaction.",
+  "The customer seems upset.": "Le client semble mécontent.",
   "The customer speaks": "Le client parle",
   "The customer wants no more SMS.": "Le client ne veut plus de SMS.",
   "The customer's message opened it.": "Ouverture par le message du client.",
@@ -1206,6 +1207,7 @@ export const catalogue: Catalogue = {
   Use: "Usage",
   "Use single keys in the inbox. Press ? to list them.":
     "Utiliser les raccourcis à une touche dans la boîte de réception. Appuyez sur ? pour les afficher.",
+  "Use this phrase": "Utiliser cette phrase",
   "Use this tab": "Utiliser cet onglet",
   User: "Utilisateur",
   Users: "Utilisateurs",

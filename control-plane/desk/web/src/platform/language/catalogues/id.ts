@@ -1031,6 +1031,7 @@ export const catalogue: Catalogue = {
   "The customer rated it {0} of 5.": "Pelanggan memberi nilai {0} dari 5.",
   "The customer reacted with {0}": "Pelanggan bereaksi dengan {0}",
   "The customer removed a reaction.": "Pelanggan menghapus reaksi.",
+  "The customer seems upset.": "Pelanggan tampak kesal.",
   "The customer speaks": "Bahasa pelanggan",
   "The customer wants no more SMS.": "Pelanggan tidak ingin menerima SMS lagi.",
   "The customer's message opened it.": "Dibuka oleh pesan pelanggan.",
@@ -1193,6 +1194,7 @@ export const catalogue: Catalogue = {
   Use: "Penggunaan",
   "Use single keys in the inbox. Press ? to list them.":
     "Gunakan pintasan satu tombol di kotak masuk. Tekan ? untuk melihat daftarnya.",
+  "Use this phrase": "Gunakan kalimat ini",
   "Use this tab": "Gunakan tab ini",
   User: "Pengguna",
   Users: "Pengguna",

@@ -1028,6 +1028,7 @@ export const catalogue: Catalogue = {
   "The customer rated it {0} of 5.": "顧客の評価は5点中{0}点でした。",
   "The customer reacted with {0}": "顧客が{0}でリアクションしました",
   "The customer removed a reaction.": "顧客がリアクションを取り消しました。",
+  "The customer seems upset.": "お客様はご不満のようです。",
   "The customer speaks": "顧客の言語",
   "The customer wants no more SMS.": "顧客がSMSの受信停止を希望しました。",
   "The customer's message opened it.": "顧客のメッセージによりオープンされました。",
@@ -1192,6 +1193,7 @@ export const catalogue: Catalogue = {
   Use: "用途",
   "Use single keys in the inbox. Press ? to list them.":
     "受信トレイで単一キーのショートカットを使います。?キーで一覧を表示します。",
+  "Use this phrase": "この文を使う",
   "Use this tab": "このタブを使用",
   User: "ユーザー",
   Users: "ユーザー",

@@ -1034,6 +1034,7 @@ export const catalogue: Catalogue = {
   "The customer rated it {0} of 5.": "O cliente avaliou com {0} de 5.",
   "The customer reacted with {0}": "O cliente reagiu com {0}",
   "The customer removed a reaction.": "O cliente removeu uma reação.",
+  "The customer seems upset.": "O cliente parece insatisfeito.",
   "The customer speaks": "O cliente fala",
   "The customer wants no more SMS.": "O cliente não quer mais receber SMS.",
   "The customer's message opened it.": "Foi aberta pela mensagem do cliente.",
@@ -1199,6 +1200,7 @@ export const catalogue: Catalogue = {
   Use: "Uso",
   "Use single keys in the inbox. Press ? to list them.":
     "Use teclas simples na caixa de entrada. Pressione ? para listá-las.",
+  "Use this phrase": "Usar esta frase",
   "Use this tab": "Usar esta aba",
   User: "Usuário",
   Users: "Usuários",

@@ -1003,6 +1003,7 @@ export const catalogue: Catalogue = {
   "The customer rated it {0} of 5.": "客户评分为 {0}（满分 5）。",
   "The customer reacted with {0}": "客户回应了 {0}",
   "The customer removed a reaction.": "客户撤回了回应。",
+  "The customer seems upset.": "客户似乎有些不满。",
   "The customer speaks": "客户使用的语言",
   "The customer wants no more SMS.": "客户已退订短信。",
   "The customer's message opened it.": "客户的消息已将其重新打开。",
@@ -1158,6 +1159,7 @@ export const catalogue: Catalogue = {
   Use: "用途",
   "Use single keys in the inbox. Press ? to list them.":
     "在收件箱中使用单键快捷键。按 ? 可查看列表。",
+  "Use this phrase": "使用这句话",
   "Use this tab": "使用此标签页",
   User: "用户",
   Users: "用户",

@@ -29,6 +29,7 @@ export const CHOICES: Record<string, Record<string, Message>> = {
     "conversation.created": "A conversation begins",
     "message.received": "A customer writes",
     "conversation.overdue": "A reply is overdue",
+    "conversation.upset": "A customer seems upset",
     "conversation.idle": "A conversation is idle",
     "conversation.closed": "A conversation is resolved",
   },

@@ -1,11 +1,15 @@
 // The fields of locale packs and market packs.
 import type { Specs } from "./spec";
 
-const COUNTED = "Only the API counts these words. They do not measure sentiment.";
-
 export const PACKS: Specs = {
   greetings: {
     label: "Greetings for agents",
+    key: "Form of address",
+    item: "Text",
+    keySource: "register",
+  },
+  empathy: {
+    label: "Phrases for upset customers",
     key: "Form of address",
     item: "Text",
     keySource: "register",
@@ -17,9 +21,6 @@ export const PACKS: Specs = {
   },
   forbidden: "Forbidden phrases",
   vocabulary: { label: "Vocabulary", key: "Word", item: "Mistaken for" },
-  positive: { label: "Positive words", hint: COUNTED },
-  negative: { label: "Negative words", hint: COUNTED },
-  negations: "Negations",
   triggers: "Mask what follows",
   code_triggers: "Mask a code that follows",
   reference_words: "Words that name a harmless value",

@@ -16,6 +16,10 @@ export const SETTINGS: Specs = {
   last_agent_days: { label: "Prefer the last agent for (days)", hint: "0 turns it off." },
   transcribe_waiting: "Transcribe what callers say while they wait",
   mask_ibans: { label: "Mask IBANs in messages and notes", hint: "What is masked is lost." },
+  detect_sentiment: {
+    label: "Notice upset customers",
+    hint: "The bot's model, or else the chat model, judges only what adult customers say or write. Turning it off deletes the results.",
+  },
   mail_notifications: "Send an e-mail about unread notifications",
   notification_channel: {
     label: "Mailbox for notifications and reports",
