@@ -59,7 +59,7 @@ pub const BENCHES: [(&str, &str); 20] = [
     ),
     (
         "desk",
-        "a look-up among a million contacts, the screen pop, erasure, messages under load, the bot and search on public data, speech with Whisper, campaigns, planning, and 1,000 agents (about 60 min; [lookup pop erase timeline load bot articles speech cards ordinary pacing machines forecast staffing size search views rules year])",
+        "a look-up among a million contacts, the screen pop, erasure, messages under load, the bot and search on public data, speech with Whisper, campaigns, planning, and 1,000 agents (about 60 min; [lookup pop erase timeline load bot articles speech cards ordinary pacing machines forecast staffing size search views rules year sentiment])",
     ),
     (
         "dtmf",

@@ -130,9 +130,15 @@ async fn answer(socket: TcpStream, script: Script) -> Result<()> {
             json!({ "text": script.recognize(&to_samples(body.get(at + 44..).unwrap_or_default())) })
         }
         None => {
-            let is_question = String::from_utf8_lossy(&body).contains("Question:");
+            let body = String::from_utf8_lossy(&body);
             let verdict = json!({ "answer": "yes", "quote": script.0.first() }).to_string();
-            json!({ "choices": [{ "message": { "content": if is_question { &verdict } else { SUMMARY } } }] })
+            let content = match body.contains("sentiment") {
+                true if body.contains("is late") => "negative",
+                true => "neutral",
+                false if body.contains("Question:") => &verdict,
+                false => SUMMARY,
+            };
+            json!({ "choices": [{ "message": { "content": content } }] })
         }
     };
     let response = format!(

@@ -8,6 +8,7 @@ mod pages;
 mod rules;
 mod search;
 mod seed;
+mod sentiment;
 mod size;
 mod speech;
 mod views;
@@ -29,9 +30,27 @@ use super::Target::{AtMost, Informational};
 use super::{Table, percentile};
 use crate::desk::{Api, CUSTOMER, Callers, HOTLINE, init, init_alone, start_mesh, start_tryton};
 
-const GROUPS: [&str; 19] = [
-    "lookup", "pop", "erase", "timeline", "load", "bot", "articles", "speech", "cards", "ordinary",
-    "pacing", "machines", "forecast", "staffing", "size", "search", "views", "rules", "year",
+const GROUPS: [&str; 20] = [
+    "lookup",
+    "pop",
+    "erase",
+    "timeline",
+    "load",
+    "bot",
+    "articles",
+    "speech",
+    "cards",
+    "ordinary",
+    "pacing",
+    "machines",
+    "forecast",
+    "staffing",
+    "size",
+    "search",
+    "views",
+    "rules",
+    "year",
+    "sentiment",
 ];
 const ADDRESS: &str = "127.0.0.1:18445";
 const CONTACTS: u64 = 1_000_000;
@@ -84,6 +103,7 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
             "rules" => Box::pin(rules::run(&mut table)).await,
             "year" => Box::pin(year::run(&mut table)).await,
             "bot" => knowledge::bot(&mut table).await,
+            "sentiment" => sentiment::run(&mut table).await,
             "articles" => knowledge::search(&mut table).await,
             "speech" => Box::pin(speech::delays(&mut table)).await,
             "cards" => Box::pin(speech::cards(&mut table)).await,

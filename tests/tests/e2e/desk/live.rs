@@ -12,7 +12,8 @@ use serde_json::json;
 use tests::console::{go, has_loaded, shows};
 use tests::desk::mail::MailServer;
 use tests::desk::{
-    Api, CHAT_SECRET, CUSTOMER, Callers, HOTLINE, TIMEOUT, init, start_mesh, write_in_chat,
+    Api, CHAT_SECRET, CUSTOMER, Callers, HOTLINE, TIMEOUT, init, serve_http, start_mesh,
+    write_in_chat,
 };
 
 use super::page::{click, fill, open};
@@ -20,6 +21,7 @@ use crate::console::pages::inspect;
 use crate::run;
 
 const AGENT_PHONE: &str = "+12025550149";
+const CHAT_MODEL: &str = "127.0.0.1:18641";
 
 #[test]
 fn three_chats_and_an_e_mail_are_no_call_and_no_work_in_other_queues() {
@@ -30,10 +32,8 @@ fn three_chats_and_an_e_mail_are_no_call_and_no_work_in_other_queues() {
         desk.edit("centre.toml", |text| text + "[queues.sales]\n")?;
         desk.connect(mesh, HOTLINE).await?;
         mesh.meshctl_line("tenants set acme --destinations +1202").await?;
-        let mail = MailServer::start(&mut desk).await?;
-        desk.put("channel mail", "email", "secret", |text| MailServer::configure(&text, ""))
-            .await?;
-        desk.put("channel web", "chat", CHAT_SECRET, |text| text).await?;
+        let mail = add_channels(&mut desk).await?;
+        add_chat_model(&desk).await?;
         desk.serve().await?;
         let api = Api::new(&desk).await?;
         let working = add_agent(&api, "01").await?;
@@ -66,8 +66,9 @@ fn three_chats_and_an_e_mail_are_no_call_and_no_work_in_other_queues() {
             "support Chat 0 3 0",
         ];
         await_queues(&page, &expected).await?;
-        shows(&page, r"Agent 01\s+Writing.*Customer \d.*1 more.*Agent 02\s+Late by 3\d min")
-            .await?;
+        let agents =
+            r"Agent 01\s+Writing.*Customer \d\s+· Upset.*1 more.*Agent 02\s+Late by 3\d min";
+        shows(&page, agents).await?;
         set_rules(&page).await?;
 
         write_as_customer(&desk, 4).await?;
@@ -76,7 +77,8 @@ fn three_chats_and_an_e_mail_are_no_call_and_no_work_in_other_queues() {
         expected[1] = "support Calls 1 0 0";
         expected[3] = "support Chat 1 3 0";
         await_queues(&page, &expected).await?;
-        shows(&page, r"Waiting customers.*\+49.*Called \+.*Customer 4\s+“<x-stranger>").await?;
+        let waiting = r"Waiting customers.*\+49.*Called \+.*Customer 4\s+Upset\s+“<x-stranger>";
+        shows(&page, waiting).await?;
         shows(&page, r"Alerts\s+1\s+Rules\s+A wait is too long.*Calls in support").await?;
         inspect(&page, "desk-live-text").await?;
         go(&page, "/reports").await?;
@@ -92,10 +94,40 @@ fn three_chats_and_an_e_mail_are_no_call_and_no_work_in_other_queues() {
         assign(&page, "[aria-label='Assign Customer 4']", &working).await?;
         shows(&page, r"Nobody is waiting.*Agent 01.*4 more").await?;
         callers.agent.hang_up_all();
+        use_suggested_phrase(&page).await?;
         check_reports(&page, &api).await?;
         leave_pending(&page, &api, &absent).await?;
         check_on_a_phone(&page).await
     });
+}
+
+async fn add_channels(desk: &mut Desk) -> Result<MailServer> {
+    let mail = MailServer::start(desk).await?;
+    desk.put("channel mail", "email", "secret", |text| MailServer::configure(&text, "")).await?;
+    desk.put("channel web", "chat", CHAT_SECRET, |text| text).await?;
+    Ok(mail)
+}
+
+/// It takes the customers of the chats for upset.
+async fn add_chat_model(desk: &Desk) -> Result<()> {
+    let engine = format!("[engines.chat]\nurl = 'http://{CHAT_MODEL}'\nmodel = 'any'\n");
+    desk.edit("desk.toml", |text| text + &engine)?;
+    serve_http(CHAT_MODEL, |request| {
+        let content = if request.contains("has not arrived") { "negative" } else { "neutral" };
+        let answer = json!({ "choices": [{ "message": { "content": content } }] });
+        Some(("application/json", answer.to_string()))
+    })
+    .await
+}
+
+async fn use_suggested_phrase(page: &Page) -> Result<()> {
+    page.click(".live-agents .chip[href^='/conversations/']").await?;
+    page.click(".modes [name=reply]").await?;
+    shows(page, r"The customer seems upset.\s+“I am sorry.*Use this phrase").await?;
+    inspect(page, "desk-upset").await?;
+    click(page, "Use this phrase").await?;
+    page.wait_for("document.querySelector('.composer textarea').value.startsWith('I am sorry')")
+        .await
 }
 
 async fn add_agent(api: &Api, number: &str) -> Result<String> {

@@ -310,7 +310,11 @@ fn an_agent_reads_the_call_and_a_supervisor_overrules_its_score() {
         page.click(".button.answer").await?;
         shows(&page, "Thank you for calling. How").await?;
         say(&customer, PARCEL).await?;
-        shows(&page, "parcel from Voxmesh is late.*Send a new one").await?;
+        shows(&page, "parcel from Voxmesh is late.*seems upset.*I am sorry.*Send a new one")
+            .await?;
+        go(&page, "/live").await?;
+        shows(&page, r"On call.*· Upset").await?;
+        go(&page, "/").await?;
         for line in [TRIGGER, FIRST_HALF] {
             say(&customer, line).await?;
         }
