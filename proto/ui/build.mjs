@@ -9,8 +9,9 @@
 import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, readFileSync, watch, writeFileSync } from "node:fs";
 import { basename, dirname } from "node:path";
+import { runInNewContext } from "node:vm";
 import { gzipSync } from "node:zlib";
-import { buildSync } from "esbuild";
+import { buildSync, transformSync } from "esbuild";
 import { apiTypes } from "./api-types.mjs";
 import { licence } from "./licence.mjs";
 
@@ -128,27 +129,67 @@ function inlineScriptHash(html) {
 }
 
 /**
- * Returns a file for each language of a folder. English is part of the pages.
+ * Returns the codes of the languages in a folder. English is part of the pages.
  * @param {string} folder
- * @param {string} suffix
  */
-function translations(folder, suffix) {
-  const files = readdirSync(`${DESK}/${folder}`).filter((file) => /^(?!en)..\.ts$/.test(file));
+const languagesIn = (folder) =>
+  readdirSync(`${DESK}/${folder}`).flatMap((file) => /^(?!en)..(?=\.ts$)/.exec(file) ?? []);
+
+/**
+ * @param {string} name
+ * @param {string} contents
+ */
+function catalogueFile(name, contents) {
   const { outputFiles } = buildSync({
     ...BROWSER,
-    entryPoints: files.map((file) => `${DESK}/${folder}/${file}`),
-    entryNames: `[name]${suffix}`,
+    stdin: { contents, resolveDir: DESK },
     banner: { js: `/*! ${generated(DESK)} */` },
     // Escapes would double the size of most scripts.
     charset: "utf8",
     minify: true,
     lineLimit: 500,
     write: false,
-    outdir: "dist",
   });
-  return Object.fromEntries(
-    outputFiles.map(({ path, text }) => [`${DESK}/dist/catalogues/${basename(path)}`, text]),
-  );
+  return { [`${DESK}/dist/catalogues/${name}.js`]: outputFiles[0]?.text ?? "" };
+}
+
+/**
+ * @param {string} path
+ * @returns {[string, string][]}
+ */
+function readCatalogue(path) {
+  const { code } = transformSync(read(`${DESK}/${path}.ts`), { loader: "ts", format: "cjs" });
+  const module = { exports: { catalogue: {} } };
+  runInNewContext(code, { module });
+  return Object.entries(module.exports.catalogue);
+}
+
+/**
+ * Returns the catalogues of the workspace, and those of the administration pages. These also get
+ * the shared messages that only they show.
+ * @param {ReturnType<typeof deskScripts>} scripts
+ */
+function deskCatalogues({ main, shared, admin }) {
+  /** @param {string} script */
+  const literalsOf = (script) => transformSync(script, { charset: "utf8" }).code;
+  const [first, later] = [literalsOf(main) + literalsOf(shared), literalsOf(admin)];
+  /** @param {[string, string]} entry */
+  const isLater = ([message]) => {
+    const literal = JSON.stringify(message);
+    return later.includes(literal) && !first.includes(literal);
+  };
+  /** @param {[string, string][]} entries */
+  const script = (entries) =>
+    `export const catalogue = ${JSON.stringify(Object.fromEntries(entries))};`;
+  /** @type {Record<"workspace" | "administration", Record<string, string>>} */
+  const files = { workspace: {}, administration: {} };
+  for (const code of languagesIn(CATALOGUES)) {
+    const all = readCatalogue(`${CATALOGUES}/${code}`);
+    const own = [...all.filter(isLater), ...readCatalogue(`${ADMIN_CATALOGUES}/${code}`)];
+    Object.assign(files.workspace, catalogueFile(code, script(all.filter((it) => !isLater(it)))));
+    Object.assign(files.administration, catalogueFile(`${code}-admin`, script(own)));
+  }
+  return files;
 }
 
 /**
@@ -191,8 +232,13 @@ function distribution() {
     [`${DESK}/dist/desk.css`]: bundle(DESK, "src/desk.css"),
     [`${DESK}/dist/index.html`]: page(DESK, "src/index.html"),
   };
-  const catalogues = translations(CATALOGUES, "");
-  const widgetWords = translations(WIDGET_WORDS, "-chat");
+  const { workspace: catalogues, administration } = deskCatalogues(scripts);
+  const widgetWords = Object.assign(
+    {},
+    ...languagesIn(WIDGET_WORDS).map((code) =>
+      catalogueFile(`${code}-chat`, `export * from "./${WIDGET_WORDS}/${code}";`),
+    ),
+  );
   const widgetFiles = {
     [`${DESK}/dist/widget.js`]: bundle(DESK, "widget/widget.ts"),
     [`${DESK}/dist/chat.js`]: bundle(DESK, "widget/chat.ts"),
@@ -217,8 +263,9 @@ function distribution() {
     ...deskFiles,
     [`${DESK}/dist/inline-script.hash`]: inlineScriptHash(read(`${DESK}/src/index.html`)),
     [`${DESK}/dist/admin.js`]: scripts.admin,
+    [`${DESK}/dist/translator.js`]: bundle(DESK, "src/platform/language/translator.ts"),
     ...catalogues,
-    ...translations(ADMIN_CATALOGUES, "-admin"),
+    ...administration,
     ...widgetWords,
     ...widgetFiles,
     [`${DESK}/dist/preview.html`]: page(DESK, "widget/preview.html"),

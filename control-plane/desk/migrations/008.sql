@@ -73,6 +73,8 @@ CREATE TABLE user_mail (
 );
 CREATE INDEX user_mail_account ON user_mail (account_id, id);
 ALTER TABLE account ADD COLUMN mails_notifications BIGINT NOT NULL DEFAULT 1;
+-- That of the pages which the user has opened last.
+ALTER TABLE account ADD COLUMN language TEXT;
 CREATE INDEX conversation_linked ON conversation (linked_id) WHERE linked_id IS NOT NULL;
 
 -- The process of the POP that may report the call's end.

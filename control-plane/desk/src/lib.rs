@@ -32,5 +32,6 @@ fn app() -> App {
     desk_automation::register(&mut app);
     desk_voice::register(&mut app);
     desk_operations::register(&mut app);
+    server::register_messages(&mut app);
     app
 }

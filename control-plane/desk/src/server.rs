@@ -15,6 +15,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodRouter, get};
 use desk_platform::http::Api;
 use desk_platform::mesh::hosts::{Sockets, hosts_header};
+use desk_platform::user_language::Catalogue;
 use desk_platform::{App, Desk, accounts, health};
 use mesh_host::http::respond;
 use mesh_web::{HSTS, RESPONSE_HEADERS, assets, request};
@@ -33,16 +34,33 @@ macro_rules! bundled {
 /// The workspace, the administration pages and the widget each have a file for a language.
 macro_rules! catalogues {
     ($($code:literal),*) => {
-        HashMap::from([$(
+        [$(
             ($code, bundled!(concat!("catalogues/", $code, ".js"), "text/javascript")),
             (concat!($code, "-admin"), bundled!(concat!("catalogues/", $code, "-admin.js"), "text/javascript")),
             (concat!($code, "-chat"), bundled!(concat!("catalogues/", $code, "-chat.js"), "text/javascript")),
-        )*])
+        )*]
     };
 }
 
-fn catalogues() -> MethodRouter {
-    let files = Arc::new(catalogues!("ar", "de", "es", "fr", "id", "ja", "pt", "zh"));
+/// Registers the translations of desk's own messages, which e-mails and the pages use.
+pub(crate) fn register_messages(app: &mut App) {
+    macro_rules! add {
+        ($($language:literal),*) => {$(
+            let json = include_str!(concat!("../web/messages/", $language, ".json"));
+            app.add(Catalogue { language: $language, json });
+        )*};
+    }
+    add!("ar", "de", "es", "fr", "id", "ja", "pt", "zh");
+}
+
+fn catalogues(app: &App) -> MethodRouter {
+    let scripts = catalogues!("ar", "de", "es", "fr", "id", "ja", "pt", "zh");
+    let scripts = scripts.into_iter().map(|(name, file)| (name.to_owned(), file));
+    let messages = app.all().iter().map(|Catalogue { language, json }| {
+        let path = format!("../messages/{language}.json");
+        (format!("{language}.json"), file(&path, "application/json", json.as_bytes()))
+    });
+    let files = Arc::new(HashMap::<_, _>::from_iter(scripts.chain(messages)));
     get(async move |request: Request| {
         let name = request.uri().path().trim_start_matches("/catalogues/");
         match files.get(name).cloned() {
@@ -82,7 +100,8 @@ fn build_routes(app: &App) -> (Router<Arc<Desk>>, Router) {
         .route("/desk.js", bundled!("desk.js", "text/javascript"))
         .route("/chunk.js", bundled!("chunk.js", "text/javascript"))
         .route("/admin.js", bundled!("admin.js", "text/javascript"))
-        .route("/catalogues/{name}", catalogues())
+        .route("/translator.js", bundled!("translator.js", "text/javascript"))
+        .route("/catalogues/{name}", catalogues(app))
         .route("/desk.css", bundled!("desk.css", "text/css"))
         .route("/widget.js", widget)
         .route("/chat.js", bundled!("chat.js", "text/javascript"))

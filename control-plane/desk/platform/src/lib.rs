@@ -43,6 +43,7 @@ pub mod store;
 pub mod telemetry;
 pub mod template;
 mod time;
+pub mod user_language;
 pub mod virus_scan;
 pub mod webhooks;
 pub mod words;

@@ -62,6 +62,7 @@ mod imports;
 mod inbox;
 mod jobs;
 mod keys;
+mod languages;
 mod lifecycle;
 mod live;
 mod login_links;

@@ -17,6 +17,7 @@ on_both!(
     the_owners_call_back_is_the_reply_to_a_voicemail,
     a_voicemail_that_is_resolved_during_its_call_back_counts_as_answered,
     the_timeline_says_what_became_of_an_unanswered_call,
+    assist_greets_a_voicemail_in_its_callers_language_or_else_the_agents,
     a_voicemail_is_exported_erased_and_expires,
     a_minors_voicemail_needs_the_right_and_the_key,
     a_voicemail_without_a_queue_or_a_number_arrives,
@@ -91,6 +92,17 @@ fn call_back(number: u32, agent: &str, result: &str) -> Vec<Value> {
         event["data"]["to"] = json!(PHONE);
     }
     events
+}
+
+async fn assist_greets_a_voicemail_in_its_callers_language_or_else_the_agents(site: Site) {
+    let (_, agent) = site.user("li", json!({ "roles": ["supervisor", "agent"] })).await;
+    agent.send("PUT /v1/me/language", json!({ "language": "zh" })).await.ok();
+    site.receive(&call(1, PHONE, now() - MINUTE, &json!({ "language": "es" }))).await;
+    for (number, from, word) in [(1, PHONE, "ayudar"), (2, OTHER_PHONE, "您好")] {
+        leave(&site, PATH, number, from).await;
+        let assist = agent.get(&format!("/v1/assist/{}", site.newest_conversation().await)).await;
+        assert!(assist["greeting"].as_str().unwrap().contains(word), "{assist}");
+    }
 }
 
 async fn the_owners_call_back_is_the_reply_to_a_voicemail(site: Site) {

@@ -9,6 +9,7 @@ use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Db, args};
 use desk_platform::{Desk, Timestamp};
 use desk_records::contacts::Contact;
+use desk_records::conversations::channel::VOICEMAIL;
 use desk_records::conversations::message::{Event, Kind, Message};
 use desk_records::conversations::{BOT, Conversation, Sentiment};
 use desk_records::ids::{CallId, ContactId};
@@ -134,11 +135,22 @@ impl Dialogue {
     /// Finds one that the caller may read.
     pub(crate) async fn open(cx: &Context, id: &str) -> Result<Self> {
         let mut db = cx.store.read().await?;
-        match Conversation::find(cx, &mut db, &id.into()).await? {
+        let conversation = Conversation::find(cx, &mut db, &id.into()).await?;
+        // It has no text that could show its language.
+        let is_unknown =
+            conversation.as_ref().is_some_and(|it| it.kind == VOICEMAIL && it.language.is_none());
+        match conversation {
             found @ Some(_) => Conversation::check_readable(found, cx).map(drop)?,
             None => transcripts::api::check_readable(cx, &mut db, &id.into()).await.map(drop)?,
         }
-        Self::find(cx, &mut db, id).await?.ok_or_else(|| not_found("call or conversation"))
+        let found = Self::find(cx, &mut db, id).await?;
+        let mut dialogue = found.ok_or_else(|| not_found("call or conversation"))?;
+        // English is what a workspace has until somebody chooses its language.
+        if is_unknown && dialogue.languages.agent == "en" {
+            let own = desk_platform::user_language::find(&mut db, &cx.principal.id).await?;
+            dialogue.languages.agent = own.unwrap_or(dialogue.languages.agent);
+        }
+        Ok(dialogue)
     }
 
     pub(crate) fn market<'a>(

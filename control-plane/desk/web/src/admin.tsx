@@ -1,4 +1,6 @@
 // The pages that agents rarely or never open. They are a file of their own, which loads on demand.
+// Their translations must have arrived before any other module uses them.
+import "./features/settings/language";
 import { CampaignsPage } from "./features/campaigns/list";
 import { CampaignPage } from "./features/campaigns/page";
 import { ArticlePage } from "./features/knowledge/article";

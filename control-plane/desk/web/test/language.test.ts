@@ -105,7 +105,7 @@ test("each language but English has files of its own, which the pages do not inc
   assert.deepEqual(readdirSync(`${WEB}/dist/catalogues`).sort(), files.sort());
   assert.deepEqual(TRANSLATED, codes.sort());
   for (const [file, text] of Object.entries({
-    "es.js": "Nivel de servicio",
+    "es.js": "Nota interna",
     "es-admin.js": "0 lo desactiva",
     "es-chat.js": "Escriba un mensaje",
   })) {

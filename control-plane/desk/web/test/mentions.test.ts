@@ -16,6 +16,15 @@ test("@ and / suggest something only at the start of a word", () => {
   const found = (text: string) => findTrigger(text, text.length);
   assert.deepEqual(found("Ask @Agent 1"), { key: "@", words: "Agent 1", start: 4 });
   assert.deepEqual(found("Hello\n/"), { key: "/", words: "", start: 6 });
-  for (const text of ["anna@example", "https://example.com/a", "yes / no", "@Ann\nnext line"])
+  for (const mark of "、／・")
+    assert.deepEqual(found(`您好。${mark}退款`), { key: "/", words: "退款", start: 3 });
+  assert.deepEqual(found("、"), { key: "/", words: "", start: 0 });
+  for (const text of [
+    "退货、换货",
+    "anna@example",
+    "https://example.com/a",
+    "yes / no",
+    "@Ann\nnext line",
+  ])
     assert.equal(found(text), undefined, text);
 });

@@ -12,3 +12,4 @@ import "./quotations.test";
 import "./text.test";
 import "./tickets.test";
 import "./widget.test";
+import "./translator.test";

@@ -32,7 +32,7 @@ const FRAME_BYTES: usize = 320;
 const CTRL: u8 = 2;
 const SHIFT: u8 = 8;
 
-async fn start() -> Result<(Scene, Desk, Api, Browser)> {
+pub(super) async fn start() -> Result<(Scene, Desk, Api, Browser)> {
     let plan = |plan: &mut Topology| {
         plan.control.truncate(1);
         plan.pops.truncate(1);

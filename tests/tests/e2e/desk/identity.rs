@@ -21,6 +21,7 @@ const QUESTION: &str = "From: Ana Sample <ana@example.org>
 To: support@example.com
 Cc: ben@example.org
 Reply-To: other@example.org
+Date: Mon, 4 Jan 2027 17:30:00 +0800
 Subject: Wrong address on invoice
 
 Could you send a <b>corrected</b> invoice?
@@ -129,7 +130,7 @@ async fn reply_to_all(page: &Page, mail: &MailServer) -> Result<()> {
         "\nTo: ana@example.org\n",
         "\nCc: ben@example.org\n",
         "It is **INV-2291**. <script>x()</script>\n\n-- \nyou@example.com, Example Ltd\n",
-        "Ana Sample <ana@example.org>:\n> Could you send a <b>corrected</b> invoice?",
+        " +08:00, Ana Sample <ana@example.org>:\n> Could you send a <b>corrected</b> invoice?",
         "<strong>INV-2291</strong>. &lt;script&gt;x()&lt;/script&gt;</p>",
         "Could you send a &lt;b&gt;corrected&lt;/b&gt; invoice?<br />",
     ] {

@@ -21,6 +21,7 @@ mod identity;
 pub(crate) mod imports;
 mod inbox;
 mod inbox_tools;
+mod languages;
 mod lifecycle;
 mod live;
 mod logins;

@@ -199,8 +199,15 @@ pub(super) fn read_headers(policy: &Policy, message: &Message<'_>) -> Option<Hea
         cc,
         names,
         authentication: Some(authentication),
+        // Exchange writes UTC wherever its user is.
+        utc_offset_s: message.date().map(read_offset).filter(|seconds| *seconds != 0),
         ..Headers::default()
     })
+}
+
+fn read_offset(date: &mail_parser::DateTime) -> i32 {
+    let seconds = i32::from(date.tz_hour) * 3_600 + i32::from(date.tz_minute) * 60;
+    if date.tz_before_gmt { -seconds } else { seconds }
 }
 
 /// Returns the recipients that lead to this mailbox. If the mail names none, it has come through an alias,

@@ -1,7 +1,6 @@
 //! Turns a message into a mail.
 
 use anyhow::{Result, anyhow};
-use desk_platform::rfc3339;
 use desk_records::conversations::channel::Outgoing;
 use desk_records::conversations::message::headers::{Headers, Quotation};
 use lettre::Address;
@@ -70,10 +69,9 @@ fn head(mut from: Mailbox, message: &Outgoing<'_>, headers: &Headers) -> Result<
 }
 
 /// It has no words, so that it suits a reply in any language.
-fn attribution(Quotation { author, at, .. }: &Quotation) -> String {
-    let time = rfc3339(*at).get(..16).unwrap_or_default().replace('T', " ");
+fn attribution(Quotation { author, date, .. }: &Quotation) -> String {
     let name = desk_platform::words::excerpt(&author.name, 200);
-    format!("{time} UTC, {}:", format!("{name} <{}>", author.address).trim_start())
+    format!("{date}, {}:", format!("{name} <{}>", author.address).trim_start())
 }
 
 /// Returns the plain text, and the HTML if there is any.

@@ -1,4 +1,4 @@
-//! The caller's own account: its password and its second factor.
+//! The caller's own account: its language, its password and its second factor.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use super::attempts::{self, Attempt, Device, Origin};
 use super::{passwords, sessions, totp};
 use crate::access::credentials::{Credential, Kind};
 use crate::access::users::{User, store_totp};
-use crate::error::{forbidden, invalid};
+use crate::error::{forbidden, invalid, read_language};
 use crate::http::{Api, Context, Done, Empty, NoParams, WithCookies};
 use crate::roles::Scope;
 use crate::security::Security;
 use crate::settings::Section as _;
 use crate::store::args;
-use crate::{journal, now};
+use crate::{journal, now, user_language};
 
 /// For this long, a session of a link, or one that must set a second factor, is not asked for the password.
 const RESET_WINDOW: Duration = Duration::from_mins(60);
@@ -25,6 +25,12 @@ const RESET_WINDOW: Duration = Duration::from_mins(60);
 pub(super) fn routes(api: &mut Api) {
     use Scope::Any;
     api.route("GET /v1/me", Any, "Describe the caller", describe);
+    api.route(
+        "PUT /v1/me/language",
+        Any,
+        "Set the language of e-mails to the caller",
+        set_language,
+    );
     api.route(
         "PUT /v1/me/password",
         Any,
@@ -49,6 +55,8 @@ struct Me {
     /// The session has no scopes until the user has set a second factor.
     needs_totp: bool,
     tenant: String,
+    /// That of e-mails to the user. The pages set it to their own.
+    language: Option<String>,
 }
 
 fn needs_password(cx: &Context) -> bool {
@@ -62,13 +70,33 @@ fn needs_password(cx: &Context) -> bool {
 }
 
 async fn describe(cx: Context, _: NoParams, _: Empty) -> Result<Me> {
+    let language = match &cx.principal.user {
+        Some(user) => user_language::find(&mut cx.store.read().await?, &user.id).await?,
+        None => None,
+    };
     Ok(Me {
+        language,
         needs_password: needs_password(&cx),
         needs_totp: cx.principal.needs_totp(),
         tenant: cx.config.mesh.tenant.clone(),
         user: cx.principal.user,
         scopes: cx.principal.scopes,
     })
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct NewLanguage {
+    /// Such as `zh`. E-mails are in English if the pages lack it.
+    language: String,
+}
+
+async fn set_language(cx: Context, _: NoParams, input: NewLanguage) -> Result<Done> {
+    let user = &cx.principal.user()?.id;
+    let language = read_language("language", &input.language)?;
+    let mut db = cx.store.write().await?;
+    db.run("UPDATE account SET language = $2 WHERE id = $1", args![user, &language]).await?;
+    db.commit().await.map(|()| Done { id: user.to_string() })
 }
 
 /// Returns the user whose password or second factor may be changed.

@@ -9,6 +9,7 @@ use desk_platform::ids::UserId;
 use desk_platform::maintenance::BackupRestored;
 use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Db, args};
+use desk_platform::user_language::Translator;
 use desk_platform::{Desk, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -60,11 +61,13 @@ async fn remind(desk: &Desk, db: &mut Db, user: &UserId, now: Timestamp) -> Resu
         false => "inbox/mine".to_owned(),
     };
     let url = &desk.config.url;
+    let translator = Translator::for_user(desk, db, &user.id).await?;
     let mail = UserMail {
         purpose: Purpose::Notification,
-        subject: "Unread notifications in your inbox".to_owned(),
-        text: format!(
-            "You have unread notifications:\n\n{url}/{path}\n\nTo turn these e-mails off, open {url}/account"
+        subject: translator.text("Unread notifications in your inbox").to_owned(),
+        text: translator.fill(
+            "You have unread notifications:\n\n{0}\n\nTo turn these e-mails off, open {1}",
+            &[&format!("{url}/{path}"), &format!("{url}/account")],
         ),
         file: None,
     };

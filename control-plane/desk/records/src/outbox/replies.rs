@@ -75,7 +75,7 @@ async fn attempt(desk: &Desk, id: &str, since: Timestamp) -> Result<Attempt> {
         id: id.to_owned(),
         record: Record::Messages(vec![id.to_owned()]),
         channel,
-        subject: reply::complete(&mut db, &conversation, &mut content).await?,
+        subject: reply::complete(desk, &mut db, &conversation, &mut content).await?,
         content,
         reply_context: conversation.details.reply_context.clone(),
         received_at: conversation.received_at,

@@ -15,6 +15,7 @@ use desk_platform::maintenance::restored_at;
 use desk_platform::roles::Scope;
 use desk_platform::security::Security;
 use desk_platform::settings::Section as _;
+use desk_platform::user_language::{self, Translator};
 use desk_platform::{App, Desk, MINUTE, Timestamp, audit, new_id, now};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -72,6 +73,7 @@ async fn invite(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
         )
     );
     find_channel_for(&cx, &mut db, Purpose::Invitation).await?;
+    user_language::inherit(&mut db, &user.id, &cx.principal.id).await?;
     let job = SendLink { is_invitation: true, ..SendLink::new(user.email, None) };
     jobs::add(&cx, &mut db, &job, None).await?;
     cx.commit(db, "user.invite", &id).await
@@ -146,29 +148,27 @@ impl SendLink {
         if self.is_invitation { Purpose::Invitation } else { Purpose::Reset }
     }
 
-    fn write(&self, link: &str) -> UserMail {
+    fn write(&self, translator: &Translator, link: &str) -> UserMail {
         let (subject, text) = match self.is_invitation {
             true => (
                 "Your invitation to Voxmesh Desk",
-                format!(
-                    "You have been given an account for {}. Open this link within three days, and click Log in. A second e-mail then confirms your browser, and you can set a password.\n\n{link}",
-                    self.email
-                ),
+                "You have been given an account for {0}. Open this link within three days, and click Log in. A second e-mail then confirms your browser, and you can set a password.\n\n{1}",
             ),
             false if self.is_confirmation => (
                 "Confirm your login to Voxmesh Desk",
-                format!(
-                    "Open this link within 30 minutes, in the browser in which you have just clicked Log in:\n\n{link}\n\nIf you have not, somebody else has read your last e-mail from us. Tell your administrator, and do not forward this one."
-                ),
+                "Open this link within 30 minutes, in the browser in which you have just clicked Log in:\n\n{1}\n\nIf you have not, somebody else has read your last e-mail from us. Tell your administrator, and do not forward this one.",
             ),
             false => (
                 "Reset your password for Voxmesh Desk",
-                format!(
-                    "Open this link within 30 minutes to set a new password:\n\n{link}\n\nIf you have not asked for it, ignore this e-mail, and do not forward it. Your password stays as it is."
-                ),
+                "Open this link within 30 minutes to set a new password:\n\n{1}\n\nIf you have not asked for it, ignore this e-mail, and do not forward it. Your password stays as it is.",
             ),
         };
-        UserMail { purpose: self.purpose(), subject: subject.to_owned(), text, file: None }
+        UserMail {
+            purpose: self.purpose(),
+            subject: translator.text(subject).to_owned(),
+            text: translator.fill(text, &[&self.email, link]),
+            file: None,
+        }
     }
 }
 
@@ -194,8 +194,9 @@ impl Job for SendLink {
         let browser = self.browser.as_deref();
         let link = create_mailed_link(desk, &mut db, &user.id, &mail_id, browser, lifetime).await?;
         audit::add(&mut db, "desk", "user.link", &user.id).await?;
+        let mail = self.write(&Translator::for_user(desk, &mut db, &user.id).await?, &link);
         // The link must still work when the last attempt delivers it.
-        queue_for_user(desk, &mut db, &user, id, self.write(&link), lifetime / 3).await?;
+        queue_for_user(desk, &mut db, &user, id, mail, lifetime / 3).await?;
         db.commit().await
     }
 }

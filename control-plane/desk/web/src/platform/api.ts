@@ -4,7 +4,8 @@ import { fetchWithin } from "ui/fetch";
 import { createClient, Problem, refreshWhere, SLOW, staggerPolls } from "ui/query";
 import type { Operations, Schemas } from "../schema";
 import { type Change, concerns, noteRequest, notify } from "./changes";
-import { t } from "./language";
+import { language, t } from "./language";
+import { loadServerTexts } from "./language/server";
 
 export type { Schemas };
 export type Reply<K extends keyof Operations> = Operations[K]["response"];
@@ -59,7 +60,8 @@ async function send(method: string, path: string, body?: unknown, abort?: AbortS
     if ([502, 503, 504].includes(response.status)) throw outage(response.status);
     return { detail: `HTTP ${response.status}` };
   });
-  if (problem.reason === "NO_IDENTITY" && me.value !== null) me.set(null);
+  if (problem.reason === "NO_IDENTITY") me.value === null || me.set(null);
+  else if (response.status !== 404) await loadServerTexts();
   const fix = problem.reason === "INVALID" ? "" : problem.fix;
   const { detail, reason, fields = [], metadata = {} } = problem;
   throw Object.assign(new Refusal(response.status, detail, fix, reason), { fields, metadata });
@@ -75,7 +77,13 @@ export const { request, useQuery, useLatestQuery } = createClient<Operations>(as
 
 export const fetchBlob = async (path: string) => (await send("GET", path)).blob();
 
-export const loadMe = async () => me.set(await request("GET /v1/me", {}));
+export async function loadMe() {
+  const found = await request("GET /v1/me", {});
+  me.set(found);
+  // E-mails follow the page. After a failure, the next visit tries again.
+  if (found.user && found.language !== language)
+    request("PUT /v1/me/language", {}, { language }).catch(() => {});
+}
 
 /** Tells the other tabs, which might otherwise keep their phone until their next request. */
 const logouts = new BroadcastChannel("logout");

@@ -1,4 +1,4 @@
-import { useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import { Button, Callout, type Children, closeDialog, Dialog, dialog } from "ui";
 import { useAction } from "ui/query";
 import { t } from "./language";
@@ -26,6 +26,11 @@ interface FormProps {
 export function Form({ submit, isDangerous, isBlocked, confirms, onSubmit, children }: FormProps) {
   const action = useAction();
   const [isSaved, setSaved] = useState(false);
+  const form = useRef<HTMLFormElement>(null);
+  const labelOf = (path: string) => {
+    const field = form.current?.elements.namedItem(path.replace(/.*\./, ""));
+    return (field as HTMLInputElement | null)?.labels?.[0]?.firstChild?.textContent ?? undefined;
+  };
   const handle = (event: SubmitEvent) => {
     event.preventDefault();
     const data = new FormData(event.currentTarget as HTMLFormElement);
@@ -43,7 +48,7 @@ export function Form({ submit, isDangerous, isBlocked, confirms, onSubmit, child
     });
   };
   return (
-    <form class="stack padded" onSubmit={handle}>
+    <form class="stack padded" onSubmit={handle} ref={form}>
       {children}
       <div class="form-footer">
         {confirms && isSaved && (
@@ -51,7 +56,7 @@ export function Form({ submit, isDangerous, isBlocked, confirms, onSubmit, child
             {t("Saved.")}
           </Callout>
         )}
-        <Failure error={action.error} />
+        <Failure error={action.error} labelOf={labelOf} />
         <button
           type="submit"
           class={`button large push ${isDangerous ? "destructive" : "primary"}`}

@@ -2,7 +2,9 @@
 import { useEffect } from "preact/hooks";
 import { Button, Callout, type Children, Empty, Icon, Skeleton, Store } from "ui";
 import type { Problem, Query } from "ui/query";
-import { t } from "./language";
+import { language, t } from "./language";
+import { useServerText } from "./language/server";
+import type { Labeller } from "./language/translator";
 
 const title = new Store({ unread: 0, offer: "", page: "" });
 title.listeners.add(() => {
@@ -63,8 +65,17 @@ const withManualLinks = (text: string) =>
     ),
   );
 
-/** The server's own words are English, so its common refusals are translated by their reason. */
-function describe({ message, fix, reason }: Problem): Children {
+interface FailureProps {
+  error?: Problem;
+  labelOf?: Labeller;
+}
+
+/** The common refusals have words of their own. */
+function Description({
+  error: { message, fix, reason },
+  labelOf,
+}: FailureProps & { error: Problem }) {
+  const serverText = useServerText();
   const known: Record<string, string> = {
     LOGIN_FAILED: t("The address or the password is wrong."),
     CODE_REQUIRED: t("Enter the current code of your authenticator app."),
@@ -82,15 +93,19 @@ function describe({ message, fix, reason }: Problem): Children {
     DATABASE: t("The database does not respond. Calls go on without it."),
   };
   const sentence = (text: string) =>
-    text.replace(/^./, (first) => first.toUpperCase()).replace(/[^.。]$/, "$&.");
-  const text = `${sentence(message.replace(/^\w*Error: /, ""))} ${sentence(fix ?? "")}`;
-  return known[reason] ?? withManualLinks(text);
+    serverText(text, labelOf)
+      .replace(/^./, (first) => first.toUpperCase())
+      .replace(/[^.。?？؟]$/, /ja|zh/.test(language) ? "$&。" : "$&.");
+  const text = () => `${sentence(message.replace(/^\w*Error: /, ""))} ${sentence(fix ?? "")}`;
+  return <>{known[reason] ?? withManualLinks(text())}</>;
 }
 
-export const Failure = ({ error }: { error?: Problem }) =>
+export const Failure = ({ error, labelOf }: FailureProps) =>
   error && (
     <Callout tone="danger">
-      <span class="lines">{describe(error)}</span>
+      <span class="lines">
+        <Description {...{ error, labelOf }} />
+      </span>
     </Callout>
   );
 
@@ -107,20 +122,28 @@ export function Loaded<T>({
   if (error?.status === 403)
     return (
       <Empty icon="lock" title={t("You may not see this")}>
-        <p dir="auto">{describe(error)}</p>
+        <p dir="auto">
+          <Description error={error} />
+        </p>
       </Empty>
     );
   if (error && !data)
     return (
       <Empty icon="alert" tone="danger" title={t("This could not be loaded")}>
-        <p dir="auto">{describe(error)}</p>
+        <p dir="auto">
+          <Description error={error} />
+        </p>
         <Button onClick={query.refresh}>{t("Try again")}</Button>
       </Empty>
     );
   if (!data) return <Skeleton label={t("Loading")} />;
   return (
     <>
-      {error && <Callout tone="warn">{describe(error)}</Callout>}
+      {error && (
+        <Callout tone="warn">
+          <Description error={error} />
+        </Callout>
+      )}
       {children(data)}
     </>
   );

@@ -146,7 +146,7 @@ async fn delete(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
 
 async fn send_now(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
     let report = Stored::find(&mut cx.store.read().await?, &id).await?;
-    let mail = mail::write(&cx, &report.definition, now()).await?;
+    let mail = mail::ReportMail::build(&cx, &report.definition, now()).await?;
     let mut db = cx.store.write().await?;
     db.lock("saved reports").await?;
     // Otherwise each click would add to the outbox while the mail server is down.

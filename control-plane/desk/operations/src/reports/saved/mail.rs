@@ -4,6 +4,7 @@ use anyhow::Result;
 use desk_platform::access::users::User;
 use desk_platform::names::{Kind, Names};
 use desk_platform::store::args;
+use desk_platform::user_language::Translator;
 use desk_platform::{Desk, Timestamp};
 use desk_records::outbox::{Purpose, TextFile, UserMail};
 use serde_json::{Number, Value};
@@ -64,8 +65,13 @@ const OF_TEXT: &[Line] = &[
 ];
 
 /// Leaves out a figure that has no value.
-fn write_figure(figures: &Value, &(label, column, unit): &Line) -> Option<String> {
+fn write_figure(
+    translator: &Translator,
+    figures: &Value,
+    &(label, column, unit): &Line,
+) -> Option<String> {
     let value = find_figure(figures, column).and_then(Number::as_f64)?;
+    let label = translator.text(label);
     let seconds = value.round() as u64;
     Some(match unit {
         Unit::Count => format!("{label}: {value}\n"),
@@ -75,83 +81,125 @@ fn write_figure(figures: &Value, &(label, column, unit): &Line) -> Option<String
         Unit::Seconds if seconds < 3_600 => {
             format!("{label}: {}:{:02}\n", seconds / 60, seconds % 60)
         }
-        Unit::Seconds => format!("{label}: {} h {} min\n", seconds / 3_600, seconds / 60 % 60),
+        Unit::Seconds => {
+            let [hours, minutes] = [seconds / 3_600, seconds / 60 % 60].map(|it| it.to_string());
+            format!("{label}: {}\n", translator.fill("{0} h {1} min", &[&hours, &minutes]))
+        }
     })
 }
 
 /// The first columns of the CSV count waits, whereas the e-mail counts calls.
-fn explain_call_columns(figures: &Value) -> String {
-    let [offered, answered, abandoned] = ["offered", "answered", "abandoned"]
-        .map(|column| find_figure(figures, column).and_then(Number::as_i64).unwrap_or(0));
-    format!(
-        "In the attached file, the incoming calls are in the last columns, which begin with calls_. \
-         The columns offered ({offered} in all), answered ({answered}) and abandoned ({abandoned}, with short abandons) \
-         count waits in a queue instead, and a call may wait twice or never.\n\n"
-    )
+fn explain_call_columns(translator: &Translator, figures: &Value) -> String {
+    let counts = ["offered", "answered", "abandoned"].map(|column| {
+        find_figure(figures, column).and_then(Number::as_i64).unwrap_or(0).to_string()
+    });
+    let text = "In the attached file, the incoming calls are in the last columns, which begin with calls_. \
+        The columns offered ({0} in all), answered ({1}) and abandoned ({2}, with short abandons) \
+        count waits in a queue instead, and a call may wait twice or never.";
+    translator.fill(text, &counts.each_ref().map(String::as_str)) + "\n\n"
 }
 
-async fn write_filters(desk: &Desk, selection: &Selection) -> Result<String> {
-    let mut db = desk.store.read().await?;
-    let agent = match &selection.agent {
-        Some(id) => User::find(&mut db, "id", id).await?,
-        None => None,
-    };
-    let label = db.one("SELECT name FROM label WHERE id = $1", args![&selection.label]).await?;
-    let channels = Names::load(&mut db, Kind::Channel).await?;
-    let queues = Names::load(&mut db, Kind::Queue).await?;
-    let channel = selection.channel_name.as_deref().map(|id| channels.get(id).to_owned());
-    let kind = match selection.channel.as_deref() {
-        Some("chat") => "Chats and messages",
-        Some("email") => "E-mail",
-        Some("text") => "All conversations",
-        _ => "Calls",
-    };
-    let is_in_business_hours =
-        selection.has_conversations() && matches!(selection.hours, Hours::Business);
-    let filters = [
-        ("Channel", channel.or_else(|| Some(kind.to_owned()))),
-        ("Queue", selection.queue.as_deref().map(|id| queues.get(id).to_owned())),
-        ("Agent", agent.map(|user| user.name).or_else(|| selection.agent.clone())),
-        ("Label", label.or_else(|| selection.label.clone())),
-        ("Outcome", selection.disposition.clone()),
-        ("Counted hours", is_in_business_hours.then(|| "Business hours".to_owned())),
-    ];
-    Ok(filters
-        .into_iter()
-        .filter_map(|(name, value)| Some(format!("{name}: {}\n", value?)))
-        .collect())
+/// A report of one period, which each recipient gets in their own language.
+pub(super) struct ReportMail {
+    name: String,
+    time_zone: String,
+    days: [String; 2],
+    link: String,
+    selection: Selection,
+    channels: Names,
+    queues: Names,
+    agent_name: Option<String>,
+    label_name: Option<String>,
+    total: Value,
+    csv: String,
 }
 
-/// Writes the report of the period that is relative to `at`.
-pub(super) async fn write(
-    desk: &Desk,
-    definition: &ReportDefinition,
-    at: Timestamp,
-) -> Result<UserMail> {
-    let selection = definition.select(at)?;
-    let report = build(desk, &selection).await?;
-    let total = serde_json::to_value(&report.total)?;
-    let lines = if selection.has_conversations() { OF_TEXT } else { OF_CALLS };
-    let figures: String = lines.iter().filter_map(|line| write_figure(&total, line)).collect();
-    let note =
-        if selection.has_conversations() { String::new() } else { explain_call_columns(&total) };
-    let filters = write_filters(desk, &selection).await?;
-    let csv = write_lines(desk, &selection, report.rows).await?.collect::<Result<String>>()?;
-    let (first, last) = definition.days(at)?.into_inner();
-    let days = if first == last { first.to_string() } else { format!("{first} to {last}") };
-    let ReportDefinition { name, time_zone, .. } = definition;
-    let link = format!("{}{}", desk.config.url, definition.page(at)?);
-    Ok(UserMail {
-        purpose: Purpose::Report,
-        subject: format!("{name}, {days}"),
-        text: format!(
-            "{name}\n\nPeriod: {days} ({time_zone})\n{filters}\n{figures}\n{note}\
-             The attached file has all figures. To see the report, or to change who gets it, open\n{link}"
-        ),
-        file: Some(TextFile {
-            name: format!("report-{first}.csv"),
-            media_type: "text/csv; charset=utf-8".to_owned(),
-            text: csv,
-        }),
-    })
+impl ReportMail {
+    /// Builds the report of the period that is relative to `at`.
+    pub(super) async fn build(
+        desk: &Desk,
+        definition: &ReportDefinition,
+        at: Timestamp,
+    ) -> Result<Self> {
+        let selection = definition.select(at)?;
+        let report = build(desk, &selection).await?;
+        let total = serde_json::to_value(&report.total)?;
+        let csv = write_lines(desk, &selection, report.rows).await?.collect::<Result<String>>()?;
+        let (first, last) = definition.days(at)?.into_inner();
+        let mut db = desk.store.read().await?;
+        let agent = match &selection.agent {
+            Some(id) => User::find(&mut db, "id", id).await?,
+            None => None,
+        };
+        let label = db.one("SELECT name FROM label WHERE id = $1", args![&selection.label]).await?;
+        Ok(Self {
+            name: definition.name.clone(),
+            time_zone: definition.time_zone.clone(),
+            days: [first.to_string(), last.to_string()],
+            link: format!("{}{}", desk.config.url, definition.page(at)?),
+            channels: Names::load(&mut db, Kind::Channel).await?,
+            queues: Names::load(&mut db, Kind::Queue).await?,
+            agent_name: agent.map(|user| user.name).or_else(|| selection.agent.clone()),
+            label_name: label.or_else(|| selection.label.clone()),
+            selection,
+            total,
+            csv,
+        })
+    }
+
+    fn write_filters(&self, translator: &Translator, period: &str) -> String {
+        let selection = &self.selection;
+        let kind = translator.text(match selection.channel.as_deref() {
+            Some("chat") => "Chats and messages",
+            Some("email") => "E-mail",
+            Some("text") => "All conversations",
+            _ => "Calls",
+        });
+        let is_in_business_hours =
+            selection.has_conversations() && matches!(selection.hours, Hours::Business);
+        let filters = [
+            ("Period", Some(period)),
+            (
+                "Channel",
+                selection.channel_name.as_deref().map(|id| self.channels.get(id)).or(Some(kind)),
+            ),
+            ("Queue", selection.queue.as_deref().map(|id| self.queues.get(id))),
+            ("Agent", self.agent_name.as_deref()),
+            ("Label", self.label_name.as_deref()),
+            ("Outcome", selection.disposition.as_deref().map(|name| translator.text(name))),
+            ("Counted hours", is_in_business_hours.then(|| translator.text("Business hours"))),
+        ];
+        filters
+            .into_iter()
+            .filter_map(|(name, value)| Some(format!("{}: {}\n", translator.text(name), value?)))
+            .collect()
+    }
+
+    pub(super) fn write(&self, translator: &Translator) -> UserMail {
+        let Self { name, time_zone, days: [first, last], link, total, .. } = self;
+        let (lines, note) = match self.selection.has_conversations() {
+            true => (OF_TEXT, String::new()),
+            false => (OF_CALLS, explain_call_columns(translator, total)),
+        };
+        let figures: String =
+            lines.iter().filter_map(|line| write_figure(translator, total, line)).collect();
+        let days = match first == last {
+            true => first.clone(),
+            false => translator.fill("{0} to {1}", &[first, last]),
+        };
+        let filters = self.write_filters(translator, &format!("{days} ({time_zone})"));
+        let closing = translator.text(
+            "The attached file has all figures. To see the report, or to change who gets it, open",
+        );
+        UserMail {
+            purpose: Purpose::Report,
+            subject: format!("{name}, {days}"),
+            text: format!("{name}\n\n{filters}\n{figures}\n{note}{closing}\n{link}"),
+            file: Some(TextFile {
+                name: format!("report-{first}.csv"),
+                media_type: "text/csv; charset=utf-8".to_owned(),
+                text: self.csv.clone(),
+            }),
+        }
+    }
 }

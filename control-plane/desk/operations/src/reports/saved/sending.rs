@@ -8,8 +8,9 @@ use desk_platform::error::{conflict, not_found};
 use desk_platform::ids::UserId;
 use desk_platform::maintenance::restored_at;
 use desk_platform::store::{Db, args, is_failure};
+use desk_platform::user_language::Translator;
 use desk_platform::{Desk, HOUR, Timestamp, audit, now};
-use desk_records::outbox::{UserMail, find_user_channel, mail_user};
+use desk_records::outbox::{find_user_channel, mail_user};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -111,19 +112,20 @@ pub(super) async fn queue(
     desk: &Desk,
     db: &mut Db,
     report: &ReportDefinition,
-    mail: &UserMail,
+    mail: &mail::ReportMail,
 ) -> Result<ReportRun> {
     let mut run = ReportRun::new(RunResult::Queued);
     run.left_out.extend(report.recipients.iter().cloned());
     for user in find_readers(desk, db, report).await? {
-        run.mail_ids.push(mail_user(desk, db, &user, mail.clone()).await?);
+        let mail = mail.write(&Translator::for_user(desk, db, &user.id).await?);
+        run.mail_ids.push(mail_user(desk, db, &user, mail).await?);
         run.left_out.retain(|id| *id != user.id);
     }
     Ok(run)
 }
 
 async fn send(desk: &Desk, report: &Stored, due_at: Timestamp) -> Result<()> {
-    let mail = mail::write(desk, &report.definition, due_at).await?;
+    let mail = mail::ReportMail::build(desk, &report.definition, due_at).await?;
     let mut db = desk.store.write().await?;
     if !report.advance(&mut db, due_at).await? {
         return Ok(());

@@ -1,10 +1,11 @@
 //! A reply's recipients, signature and quotation.
 
 use anyhow::{Result, ensure};
-use desk_platform::Desk;
 use desk_platform::error::{forbidden, invalid};
 use desk_platform::http::Context;
 use desk_platform::store::{Db, args};
+use desk_platform::{Desk, Timestamp};
+use jiff::tz::{Offset, TimeZone};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -203,8 +204,24 @@ pub(in crate::conversations) async fn prepare_reply(
     Ok(())
 }
 
+/// Returns the zone of the mail's `Date`, or else the customer's, or else UTC.
+fn find_zone(desk: &Desk, conversation: &Conversation, quoted: &Content) -> Result<TimeZone> {
+    let seconds = quoted.mail.as_ref().and_then(|it| it.utc_offset_s);
+    if let Some(offset) = seconds.and_then(|seconds| Offset::from_seconds(seconds).ok()) {
+        return Ok(offset.to_time_zone());
+    }
+    let name = conversation.contact.profile(&desk.keys)?.time_zone;
+    Ok(TimeZone::get(&name).unwrap_or(TimeZone::UTC))
+}
+
+fn write_date(at: Timestamp, zone: TimeZone) -> Result<String> {
+    let time = jiff::Timestamp::from_millisecond(at.as_millis())?.to_zoned_datetime(zone);
+    Ok(time.strftime("%F %R %:z").to_string().replace("+00:00", "UTC"))
+}
+
 /// Adds the quotation to a mail that is about to be sent, and returns its subject.
 pub(crate) async fn complete(
+    desk: &Desk,
     db: &mut Db,
     conversation: &Conversation,
     content: &mut Content,
@@ -216,9 +233,10 @@ pub(crate) async fn complete(
         let Message { content, created_at, .. } = conversation.decrypt(row)?;
         let customer = &conversation.details.sender;
         let customer = || Author { address: customer.address.clone(), name: customer.name.clone() };
+        let zone = find_zone(desk, conversation, &content)?;
         headers.quotation = Some(Quotation {
             author: content.mail.and_then(|it| it.from).unwrap_or_else(customer),
-            at: content.sent_at.unwrap_or(created_at),
+            date: write_date(content.sent_at.unwrap_or(created_at), zone)?,
             text: content.text,
         });
     }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use desk_platform::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -65,6 +64,9 @@ pub struct Headers {
     pub names: BTreeMap<String, String>,
     /// Only of a received mail.
     pub authentication: Option<Authentication>,
+    /// The offset from UTC in the `Date` of a received mail, unless it is 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub utc_offset_s: Option<i32>,
     /// Its sender is not the conversation's customer.
     pub is_participant: bool,
     /// The HTML of a reply in Markdown, with its signature.
@@ -80,7 +82,8 @@ pub struct Headers {
 #[derive(Clone)]
 pub struct Quotation {
     pub author: Author,
-    pub at: Timestamp,
+    /// In the time zone of its author or of the customer, if one is known.
+    pub date: String,
     pub text: String,
 }
 

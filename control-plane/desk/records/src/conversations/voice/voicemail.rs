@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 use desk_platform::events::publish;
-use desk_platform::store::Db;
+use desk_platform::language::read_tag;
+use desk_platform::store::{Db, args};
 use desk_platform::{Desk, now};
 
 use crate::contacts::Contact;
@@ -32,6 +33,10 @@ pub struct Voicemail {
 pub async fn add(desk: &Desk, db: &mut Db, contact: Contact, voicemail: Voicemail) -> Result<()> {
     let Voicemail { provider_id, call_id, number, queue, sound } = voicemail;
     let mut conversation = find_or_create(desk, db, contact, queue).await?;
+    let sql = "SELECT language FROM ticket WHERE call_id = $1 AND language IS NOT NULL ORDER BY entered_at DESC";
+    if let Some(chosen) = db.one::<String>(sql, args![&call_id]).await? {
+        conversation.row.language = conversation.row.language.take().or_else(|| read_tag(&chosen));
+    }
     conversation.details.voicemail_s = sound.duration_s;
     let content = Content { call_id: Some(call_id), ..Content::file("", sound) };
     let mut message = Message::new(Kind::Inbound, "", content);

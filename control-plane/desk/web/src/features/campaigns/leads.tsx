@@ -75,7 +75,7 @@ export function LeadCounts({ id, leads }: Props) {
 export function LeadList({ id, leads }: Props) {
   const [state, setState] = useParam("state");
   const columns: Columns<Schemas["LeadView"]> = {
-    [t("Name")]: ({ contact }) =>
+    [t("Name|person")]: ({ contact }) =>
       contact ? (
         <a class="medium" href={url`/contacts/${contact.id}`}>
           <bdi>{contact.name || t("Anonymous customer")}</bdi>

@@ -7,6 +7,7 @@ import { can, request, type Schemas, useQuery } from "../../platform/api";
 import { DangerButton, Field, FormDialog, type Values } from "../../platform/form";
 import { count, moment } from "../../platform/format";
 import { t } from "../../platform/language";
+import { ServerText } from "../../platform/language/server";
 import { ListTable } from "../../platform/list";
 import { displayName, queueName } from "../../platform/names";
 import { Failure, Page } from "../../platform/page";
@@ -52,7 +53,7 @@ function DoNotCallLists() {
         <p class="long">
           <Status tone="danger" word={t("Incomplete, so its campaigns do not dial")} />
           <br />
-          {problem}
+          <ServerText text={problem} />
         </p>
       ) : (
         <Status tone="ok" word={t("OK")} />

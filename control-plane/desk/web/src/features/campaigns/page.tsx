@@ -7,6 +7,8 @@ import { can, request, type Schemas, useQuery, useUserNames } from "../../platfo
 import { DangerButton } from "../../platform/form";
 import { count, formatTime, percent } from "../../platform/format";
 import { t } from "../../platform/language";
+import { presetName } from "../../platform/language/presets";
+import { ServerText } from "../../platform/language/server";
 import { ListTable, usePages } from "../../platform/list";
 import { displayName, queueName } from "../../platform/names";
 import { Loaded, Page } from "../../platform/page";
@@ -73,7 +75,7 @@ function Attempts({ id }: { id: string }) {
       </>
     ),
     [t("Agent")]: ({ agent }) => nameOf(agent) || undefined,
-    [t("Outcome")]: ({ disposition }) => disposition,
+    [t("Outcome")]: ({ disposition }) => disposition && presetName(disposition),
   };
   return (
     <Card title={t("Attempts")}>
@@ -120,7 +122,11 @@ function Overview({ id }: { id: string }) {
       <Loaded query={query}>
         {({ campaign, leads }) => (
           <>
-            {campaign.problem && <Callout tone="danger">{campaign.problem}</Callout>}
+            {campaign.problem && (
+              <Callout tone="danger">
+                <ServerText text={campaign.problem} />
+              </Callout>
+            )}
             {campaign.slowdown && (
               <Callout tone="warn">{explainSlowdown(campaign.slowdown)}</Callout>
             )}

@@ -61,7 +61,7 @@ function Identity({ contact }: { contact: Contact }) {
   const edit = (member: Schemas["Member"]) =>
     dialog.set(<ContactDialog member={member} isMinor={contact.is_minor} onSaved={refresh} />);
   const columns = {
-    [t("Name")]: ({ profile }: Schemas["Member"]) => (
+    [t("Name|person")]: ({ profile }: Schemas["Member"]) => (
       <bdi>{profile.name || t("Anonymous customer")}</bdi>
     ),
     [t("Phone")]: ({ profile }: Schemas["Member"]) =>

@@ -34,7 +34,7 @@ export function LikelyMatch({ contactId }: { contactId: string }) {
       <Properties
         class=""
         of={{
-          [t("Name")]: <ContactLink contact={match} />,
+          [t("Name|person")]: <ContactLink contact={match} />,
           [t("Company")]: company,
           [t("Phone")]: phones[0] && <NumberLink number={phones[0]} />,
           ...Object.fromEntries(Object.entries(fields).slice(0, FIELDS_SHOWN)),

@@ -1,12 +1,14 @@
 // The note on a call or a contact, the call's outcome, and the wrap-up.
+
 import { useLayoutEffect, useState } from "preact/hooks";
-import { anyOf, Button, Callout, optionsOf, Select, useNow } from "ui";
+import { Button, Callout, Select, useNow } from "ui";
 import { useAction } from "ui/query";
 import type { Agent, Item } from "voxmesh";
 import { can, me, type Schemas, useSettings, useUserNames } from "../../platform/api";
 import { duration } from "../../platform/format";
 import { isEnter } from "../../platform/keys";
 import { t } from "../../platform/language";
+import { presetOptions } from "../../platform/language/presets";
 import { Failure } from "../../platform/page";
 import { isWrappingUp } from "../../records/tickets/items";
 import { chooseOutcome, finishWrapUp, useOutcome } from "../../records/tickets/outcomes";
@@ -33,7 +35,7 @@ function OutcomeSelect(props: { ticket: string; callId: string; saved: string })
     <Select
       label={t("Outcome")}
       // Desk can change an outcome, but not remove it.
-      options={saved ? optionsOf(dispositions) : anyOf(t("No outcome"), dispositions)}
+      options={{ ...(!saved && { "": t("No outcome") }), ...presetOptions(dispositions) }}
       value={unsaved ?? (error ? saved : (sent ?? saved))}
       onChange={(code) => chooseOutcome(ticket, callId, code)}
     />

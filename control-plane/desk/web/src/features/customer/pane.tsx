@@ -16,6 +16,8 @@ import {
   resultName,
 } from "../../platform/format";
 import { t } from "../../platform/language";
+import { presetName } from "../../platform/language/presets";
+import { ServerText } from "../../platform/language/server";
 import { usePages } from "../../platform/list";
 import { queueName } from "../../platform/names";
 import { Loaded } from "../../platform/page";
@@ -73,7 +75,7 @@ function AnswerCard({
         <p class="small secondary">
           <span class="status warn medium">{t("Not available")}</span>
           <br />
-          {notice}
+          <ServerText text={notice} />
         </p>
       )}
       {!card && !notice && <p class="small secondary">{t("Nothing was found.")}</p>}
@@ -317,7 +319,7 @@ function describeCall(call: Schemas["Call"], nameOf: (id: string | null) => stri
   const parts = [
     call.continues ? t("Continues a dropped call") : call.is_outbound && t("Outgoing call"),
     call.lost_by && t("Dropped by a failure"),
-    outcomesOf(call).join(", "),
+    outcomesOf(call).map(presetName).join(", "),
     queueName(ticket.queue),
     length,
     call.score && `${call.score}/5`,

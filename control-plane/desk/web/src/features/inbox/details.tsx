@@ -1,11 +1,12 @@
 // A conversation's properties, in the side pane.
 
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { anyOf, Button, type Children, Icon, Properties, Select, Status, url } from "ui";
+import { Button, type Children, Icon, Properties, Select, Status, url } from "ui";
 import { can, type Schemas, supervisesAll, useSettings, useUserNames } from "../../platform/api";
 import { languageName } from "../../platform/format";
 import { isEnter } from "../../platform/keys";
 import { LANGUAGE_CODES, language, t } from "../../platform/language";
+import { presetOptions } from "../../platform/language/presets";
 import { Menu, MenuItem } from "../../platform/menu";
 import { queueName } from "../../platform/names";
 import { type Case, deadlineOf, stateOfCase } from "../../records/cases/forms";
@@ -196,7 +197,7 @@ export function Details({
     ),
     [t("Outcome")]: select(
       t("Outcome"),
-      anyOf(t("No outcome"), outcomes),
+      { "": t("No outcome"), ...presetOptions(outcomes) },
       disposition ?? "",
       apply && mayHandle(conversation) ? (disposition) => apply({ disposition }) : undefined,
     ),

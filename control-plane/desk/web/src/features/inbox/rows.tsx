@@ -6,6 +6,7 @@ import type { Item, WaitingTicket } from "voxmesh";
 import { me, type Schemas, useLatestQuery, useQuery, useUserNames } from "../../platform/api";
 import { callerName, duration, languageName, span } from "../../platform/format";
 import { t } from "../../platform/language";
+import { presetName } from "../../platform/language/presets";
 import { queueName } from "../../platform/names";
 import { Count } from "../../platform/navigation";
 import { useChanges } from "../../platform/stream";
@@ -169,7 +170,7 @@ export function ConversationRow({ row, href, isCurrent, now }: ConversationRowPr
   const deadline = status === "snoozed" ? undefined : deadlineOf(conversation, now);
   const word =
     (transferredBy && t("Transferred by {0}", nameOf(transferredBy))) ||
-    (state === "closed" && !conversation.close_reason && conversation.disposition) ||
+    (state === "closed" && !conversation.close_reason && presetName(conversation.disposition)) ||
     (status === "pending" ? t("Pending") : stateOfConversation(conversation).word);
   return (
     <Row

@@ -4,6 +4,7 @@ import { LIVE, SLOW } from "ui/query";
 import { useParam } from "ui/router";
 import { useLatestQuery, useQuery } from "../../platform/api";
 import { clock, timeZone } from "../../platform/format";
+import { ServerText } from "../../platform/language/server";
 import { namedOptions } from "../../platform/names";
 import { Failure, Page } from "../../platform/page";
 import { isCall } from "../../records/tickets/items";
@@ -78,7 +79,11 @@ export function LivePage() {
   );
   return (
     <Page title={t("Live")} tools={tools}>
-      {(error || refusal) && <Callout tone="danger">{error || refusal}</Callout>}
+      {(error || refusal) && (
+        <Callout tone="danger">
+          <ServerText text={error || refusal} />
+        </Callout>
+      )}
       <Failure error={live.error} />
       <Tiles channels={summary?.channels ?? []} lines={lines} queues={queues} queue={queue} />
       <div class="live">

@@ -12,7 +12,7 @@ import { waitText } from "./waiting";
 const CHANNELS: Record<string, { title: string; icon: IconName }> = {
   voice: { title: t("Calls"), icon: "phone" },
   chat: { title: chatsName(false), icon: "chat" },
-  email: { title: t("E-mail"), icon: "mail" },
+  email: { title: t("E-mail|medium"), icon: "mail" },
 };
 
 export function Queues({ lines, queues }: { lines: Line[]; queues: Map<string, QueueStatus> }) {

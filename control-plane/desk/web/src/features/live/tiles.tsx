@@ -16,7 +16,7 @@ export const GROUPS: Record<Group, { title: string; icon: IconName; report: stri
   voice: { title: t("Calls"), icon: "phone", report: "voice" },
   chat: { title: t("Web chat"), icon: "chat", report: "chat&by=channel" },
   messenger: { title: t("Messengers"), icon: "sms", report: "chat&by=channel" },
-  email: { title: t("E-mail"), icon: "mail", report: "email" },
+  email: { title: t("E-mail|medium"), icon: "mail", report: "email" },
   voicemail: { title: t("Voicemail"), icon: "voicemail", report: "chat&by=channel" },
 };
 

@@ -3,6 +3,7 @@ import { LIVE } from "ui/query";
 import { useParam } from "ui/router";
 import { type Schemas, useUserNames } from "../../platform/api";
 import { moment } from "../../platform/format";
+import { ServerText } from "../../platform/language/server";
 import { ListTable, usePages } from "../../platform/list";
 import { Page, Tabs } from "../../platform/page";
 import { t } from "../settings/language";
@@ -63,7 +64,12 @@ function Erasures() {
     [`#${t("Recordings")}`]: ({ erased }) => erased.recordings,
     [`#${t("Mesh records")}`]: ({ erased }) => erased.mesh_records,
     [t("Remaining")]: ({ erased }) => <Remaining erased={erased} />,
-    [t("Problem")]: ({ erased }) => erased.problem && <p class="long">{erased.problem}</p>,
+    [t("Problem")]: ({ erased }) =>
+      erased.problem && (
+        <p class="long">
+          <ServerText text={erased.problem} />
+        </p>
+      ),
     [t("Receipt")]: ({ id }) => (
       <a href={url`/v1/erasures/${id}`} download={`erasure-${id}.json`}>
         JSON
@@ -97,7 +103,7 @@ function AuditLog({
     [t("User")]: (row) => nameOf(row.actor),
     [t("IP address")]: (row) => row.client ?? undefined,
     [t("Action")]: (row) => <code>{row.action}</code>,
-    [t("Subject")]: ({ subject }) =>
+    [t("Subject|object")]: ({ subject }) =>
       /^[\da-f]{8}-/.test(subject) ? (
         <a class="mono" href={url`/privacy/audit?subject=${subject}`}>
           {subject}

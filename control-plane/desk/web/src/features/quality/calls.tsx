@@ -17,6 +17,7 @@ import { useParam } from "ui/router";
 import { type Body, type Schemas, useQuery, useUserNames } from "../../platform/api";
 import { callResultName, duration, moment, PERIODS, span, startOfDay } from "../../platform/format";
 import { t } from "../../platform/language";
+import { presetName } from "../../platform/language/presets";
 import { ListTable, usePages } from "../../platform/list";
 import { namedOptions, queueName } from "../../platform/names";
 import { Page } from "../../platform/page";
@@ -86,7 +87,7 @@ function Calls({ filter }: { filter: Body<"POST /v1/call-searches"> }) {
       call_result || result || duration_ms === null
         ? callResultName(call_result ?? result)
         : t("Entered no queue"),
-    [t("Outcome")]: ({ dispositions }) => dispositions.join(", ") || undefined,
+    [t("Outcome")]: ({ dispositions }) => dispositions.map(presetName).join(", ") || undefined,
     [`#${t("Duration")}`]: ({ duration_ms }) =>
       duration_ms === null ? undefined : duration(duration_ms),
     [`#${t("Rating")}`]: ({ rating }) => rating,
@@ -118,7 +119,7 @@ function DirectCalls({ from, agent }: { from: number | null; agent: string | nul
     [t("Number")]: ({ short_code }) => short_code,
     [t("Agent")]: ({ agent }) => nameOf(agent),
     [t("Result")]: ({ answered_at, ended_at }) =>
-      answered_at ? t("Answered") : ended_at ? t("Not answered") : undefined,
+      answered_at ? t("Answered") : ended_at ? t("Not answered|call") : undefined,
     [`#${t("Duration")}`]: ({ answered_at, ended_at }) =>
       answered_at && ended_at ? duration(ended_at - answered_at) : undefined,
   };

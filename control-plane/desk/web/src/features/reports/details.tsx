@@ -5,6 +5,7 @@ import { SLOW } from "ui/query";
 import { useParam } from "ui/router";
 import { type Schemas, useQuery, useUserNames } from "../../platform/api";
 import { formatTime, moment, percent, seconds } from "../../platform/format";
+import { presetName } from "../../platform/language/presets";
 import { queueName } from "../../platform/names";
 import { DownloadLink, Loaded } from "../../platform/page";
 import { namesById, useLabels } from "../../records/conversations/labels";
@@ -70,7 +71,8 @@ const times =
 
 const textColumns = (link: Link, isByAgent: boolean): Columns<Row> => ({
   ...(!isByAgent && { [`#${t("Offered")}`]: (row: Row) => link(row, row.figures.offered) }),
-  [`#${t("Answered")}`]: (row) => link(row, row.figures.answered, { result: "answered" }),
+  [`#${t("Answered|in writing")}`]: (row) =>
+    link(row, row.figures.answered, { result: "answered" }),
   ...(isByAgent
     ? { [`#${t("Missed offers")}`]: ({ figures }: Row) => figures.missed_offers }
     : {
@@ -139,6 +141,7 @@ export function Details({ byTime }: { byTime: Selection }) {
     if (isByAgent) return userName(key);
     if (by === "label" && key) return labelNames[key] ?? t("Deleted");
     if (by === "queue" && key) return queueName(key);
+    if (by === "disposition" && key) return presetName(key);
     return by === "channel" ? channelName(key) : key || t("None");
   };
   const columns: Columns<Row> = {

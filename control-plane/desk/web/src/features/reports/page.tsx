@@ -73,7 +73,7 @@ function Charts({ selection, rows }: { selection: Selection; rows: Row[] }) {
     <div class="halves">
       <Card
         title={countedName(selection)}
-        tools={[legend("", t("Answered")), legend("warn", t("Not answered"))]}
+        tools={[legend("", t("Answered")), legend("warn", t("Not answered|call"))]}
       >
         <VolumeChart label={countedName(selection)} points={volumes} />
       </Card>

@@ -1,8 +1,10 @@
 // The saved reports, with what became of their last e-mails.
+
 import { Button, type Columns, dialog, Empty, Status, Table } from "ui";
 import { SLOW, useAction } from "ui/query";
 import { request, type Schemas, useQuery } from "../../platform/api";
 import { moment } from "../../platform/format";
+import { serverText, useServerText } from "../../platform/language/server";
 import { Failure, Loaded, Page } from "../../platform/page";
 import { t } from "../settings/language";
 import { useSavedChannelName } from "./channels";
@@ -12,6 +14,7 @@ type Report = Schemas["SavedReport"];
 type NameOf = (id: string) => string;
 
 function LastResult({ report, nameOf }: { report: Report; nameOf: NameOf }) {
+  useServerText();
   const { last_run: run, deliveries } = report;
   if (!run) return <span class="muted">–</span>;
   const namesWith = (...statuses: string[]) =>
@@ -36,7 +39,9 @@ function LastResult({ report, nameOf }: { report: Report; nameOf: NameOf }) {
           word={t("Recipients who may no longer read reports: {0}", run.left_out.length)}
         />
       )}
-      <span class="small muted">{[moment(run.at), ...problems].filter(Boolean).join(" · ")}</span>
+      <span class="small muted">
+        {[moment(run.at), ...[...problems].map((it) => serverText(it))].filter(Boolean).join(" · ")}
+      </span>
     </div>
   );
 }

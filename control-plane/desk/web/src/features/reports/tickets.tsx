@@ -4,6 +4,7 @@ import { Button, type Columns, Dialog, dialog, Empty, target, url } from "ui";
 import { ONCE } from "ui/query";
 import { can, type Schemas, useUserNames } from "../../platform/api";
 import { callResultName, DAY_MS, duration, moment, span, startOfDay } from "../../platform/format";
+import { presetName } from "../../platform/language/presets";
 import { ListTable, usePages } from "../../platform/list";
 import { queueName } from "../../platform/names";
 import { DownloadLink } from "../../platform/page";
@@ -63,7 +64,7 @@ function Tickets({ selection }: { selection: Selection }) {
         ? t("Warm transfer")
         : nameOfResult(selection.call_result ? call_result : result),
     [t("Agent")]: (ticket) => nameOf(ticket.agent) || undefined,
-    [t("Outcome")]: (ticket) => ticket.disposition,
+    [t("Outcome")]: (ticket) => presetName(ticket.disposition) || undefined,
     [`#${selection.result === "resolved" ? t("Resolution time") : t("Waited")}`]: (ticket) =>
       ticket.result === "waiting" || ticket.is_warm_transfer || !ticket.queue
         ? undefined

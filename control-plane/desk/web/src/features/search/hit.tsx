@@ -15,7 +15,7 @@ const PARTS: Record<Schemas["SearchPart"], string> = {
   file: t("File"),
   transcript: t("Transcript"),
   field: t("Field"),
-  name: t("Name"),
+  name: t("Name|person"),
   company: t("Company"),
   tag: t("Tags"),
   email: t("E-mail"),

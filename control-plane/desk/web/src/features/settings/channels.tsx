@@ -5,6 +5,7 @@ import { Button, Card, Command, Status } from "ui";
 import { ONCE } from "ui/query";
 import { type Schemas, useQuery } from "../../platform/api";
 import { isEnter } from "../../platform/keys";
+import { ServerText, useServerText } from "../../platform/language/server";
 import { queueName } from "../../platform/names";
 import { Loaded } from "../../platform/page";
 import { iconOf } from "../../records/conversations/names";
@@ -57,18 +58,19 @@ export const peek = (text: string, key: string) =>
   new RegExp(`^(?:${key}) *= *(.*)`, "m").exec(text)?.[1]?.replace(/["'[\]]/g, "") || undefined;
 
 function Result({ subject, is_ok, is_warning, message, reason }: Schemas["ChannelResult"]) {
+  const serverText = useServerText();
   const advice = ADVICE[reason ?? ""];
   return (
     <li>
       <div class="row">
-        <b class="grow">{SUBJECTS[subject] ? t(SUBJECTS[subject]) : subject}</b>
+        <b class="grow">{SUBJECTS[subject] ? t(SUBJECTS[subject]) : serverText(subject)}</b>
         <Status
           tone={is_warning ? "warn" : is_ok ? "ok" : "danger"}
           word={is_warning ? t("Warning") : is_ok ? t("OK") : t("Failure")}
         />
       </div>
-      <p class="small secondary" title={advice && message}>
-        {advice ? t(advice) : message}
+      <p class="small secondary" title={advice && serverText(message)}>
+        {advice ? t(advice) : serverText(message)}
       </p>
     </li>
   );
@@ -119,9 +121,19 @@ function Check({ id, version, kind }: { id: string; version: unknown; kind: unkn
                     {t("Try it on a test page")}
                   </a>
                 );
+              if (/ by itself\.$/.test(line))
+                return (
+                  <p key={line}>
+                    <ServerText text={line} />
+                  </p>
+                );
               return (
                 <div key={line} class={label ? "field" : undefined}>
-                  {label && <span>{label}</span>}
+                  {label && (
+                    <span>
+                      <ServerText text={label} />
+                    </span>
+                  )}
                   <Command text={value} />
                 </div>
               );
@@ -162,11 +174,12 @@ const withoutExamples = (preset: string) =>
 
 function ChannelStatus({ name }: { name: string }) {
   const { data, error } = useQuery("GET /v1/health", {}, ONCE);
+  const serverText = useServerText();
   const finding = data?.items.find(({ subject }) => subject === `channel ${name}`);
   if (!finding) return <span class="muted">{data || error ? "–" : t("Checking")}</span>;
   if (finding.level === "ok") return <Status tone="ok" word={t("OK")} />;
   return (
-    <a href={location.pathname + editHref("channel", name)} title={finding.message}>
+    <a href={location.pathname + editHref("channel", name)} title={serverText(finding.message)}>
       <Status tone="danger" word={t("Needs attention")} />
     </a>
   );

@@ -3,6 +3,7 @@ import { ONCE, useAction } from "ui/query";
 import { request, type Schemas, useQuery } from "../../platform/api";
 import { moment } from "../../platform/format";
 import { t } from "../../platform/language";
+import { ServerText } from "../../platform/language/server";
 import { ListTable } from "../../platform/list";
 import { Failure } from "../../platform/page";
 import { TestCallLink } from "../../records/tickets/test-link";
@@ -22,14 +23,31 @@ export function Health() {
     failure: <Status tone="danger" word={t("Failure")} />,
   };
   const columns: Columns<Schemas["Finding"]> = {
-    [t("Subject")]: ({ subject }) => <b>{subject}</b>,
+    [t("Subject|object")]: ({ subject }) => (
+      <b>
+        <ServerText text={subject} />
+      </b>
+    ),
     [t("Status")]: ({ level }) => levels[level],
-    [t("Details")]: ({ message }) => <p class="long">{message}</p>,
-    [t("What to do")]: ({ fix }) => (fix ? <p class="long">{fix}</p> : undefined),
+    [t("Details")]: ({ message }) => (
+      <p class="long">
+        <ServerText text={message} />
+      </p>
+    ),
+    [t("What to do")]: ({ fix }) =>
+      fix ? (
+        <p class="long">
+          <ServerText text={fix} />
+        </p>
+      ) : undefined,
   };
   const jobColumns: Columns<Schemas["FailedJob"]> = {
     [t("Kind")]: ({ kind }) => <code>{kind}</code>,
-    [t("Problem")]: ({ error }) => <p class="long">{error}</p>,
+    [t("Problem")]: ({ error }) => (
+      <p class="long">
+        <ServerText text={error} />
+      </p>
+    ),
     [`#${t("Attempts")}`]: ({ attempt }) => attempt,
     [t("Next attempt")]: ({ run_at }) => (run_at ? moment(run_at) : undefined),
     [`#${t("Action")}`]: ({ id, kind }) => (

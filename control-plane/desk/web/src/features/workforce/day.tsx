@@ -7,6 +7,7 @@ import { type Refusal, request, type Schemas, useQuery } from "../../platform/ap
 import { Entries } from "../../platform/entries";
 import { Check, Choice, FormDialog, type Values } from "../../platform/form";
 import { timeZone } from "../../platform/format";
+import { serverText } from "../../platform/language/server";
 import { queueName } from "../../platform/names";
 import { Failure } from "../../platform/page";
 import { t } from "../settings/language";
@@ -102,7 +103,9 @@ export function DayDialog({ member, week, day, onSaved }: Props) {
           />
           {isWrong && (
             <span class="small toned danger" role="alert">
-              {fault.message.replace(path + name, label)}
+              {serverText(fault.message, (key) =>
+                key === path + name ? label : undefined,
+              ).replace(path + name, label)}
             </span>
           )}
         </label>

@@ -9,6 +9,7 @@ import { FileField } from "../../platform/import/file";
 import { OptionFields } from "../../platform/import/options";
 import { type Options, toQuery, usePreview } from "../../platform/import/preview";
 import { ColumnTable, Notes, ProblemTable } from "../../platform/import/tables";
+import { serverText, useServerText } from "../../platform/language/server";
 import { queueName } from "../../platform/names";
 import { t } from "../settings/language";
 
@@ -30,6 +31,7 @@ const INTERVAL_MINUTES = [15, 30, 60, 120, 180, 240];
 const same = (name: string) => [name, name];
 
 export function HistoryDialog({ queues, zone, onImported }: Props) {
+  useServerText();
   const [file, setFile] = useState<File>();
   const [options, setOptions] = useState<HistoryOptions>({
     queue: queues[0] ?? "",
@@ -118,7 +120,7 @@ export function HistoryDialog({ queues, zone, onImported }: Props) {
               <>
                 <Callout tone={preview.problem || preview.skipped ? "warn" : "ok"}>
                   {preview.problem
-                    ? t("The file cannot be read: {0}.", preview.problem)
+                    ? t("The file cannot be read: {0}.", serverText(preview.problem))
                     : t(
                         "Rows that can be imported: {0} of {1}.",
                         count(preview.rows),

@@ -2,7 +2,7 @@
 import { Button } from "ui";
 import { useParam } from "ui/router";
 import { DAY_MS, formatTime } from "../../platform/format";
-import { t } from "../../platform/language";
+import { t } from "../settings/language";
 
 export const SLOT_MS = 1_800_000;
 const toText = (time: number) => new Date(time).toISOString().slice(0, 10);
@@ -28,9 +28,9 @@ export function useWeek(timeZone: string) {
   const move = (weeks: number) => () => setWeek(toText(monday + weeks * 7 * DAY_MS));
   const buttons = (
     <span class="row wrap">
-      <Button onClick={move(-1)}>{t("Previous")}</Button>
+      <Button onClick={move(-1)}>{t("Previous|week")}</Button>
       <b>{t("Week of {0}", dayName(toText(monday)))}</b>
-      <Button onClick={move(1)}>{t("Next")}</Button>
+      <Button onClick={move(1)}>{t("Next|week")}</Button>
       <span class="muted">{timeZone}</span>
     </span>
   );

@@ -68,7 +68,7 @@ export function DialDialog({ agent }: { agent: Agent }) {
       throw new Error(describeError(error));
     });
   return (
-    <FormDialog title={t("Call a number")} submit={t("Call")} onSubmit={call}>
+    <FormDialog title={t("Call a number")} submit={t("Call|verb")} onSubmit={call}>
       <Field label={t("Number")} name="number" type="tel" hint="+49 30 123456" required />
       {option}
       <EmergencyNotice />

@@ -1,4 +1,5 @@
 // What the phone has to tell the agent, above its controls.
+
 import { useEffect, useState } from "preact/hooks";
 import { Button, type Children, Icon, type Tone, useNow } from "ui";
 import { LIVE } from "ui/query";
@@ -6,6 +7,7 @@ import type { Agent, AgentState, Item } from "voxmesh";
 import { useQuery, useUserNames } from "../../platform/api";
 import { nearMoment } from "../../platform/format";
 import { t } from "../../platform/language";
+import { serverText, useServerText } from "../../platform/language/server";
 import { causeOfStatus } from "../../records/tickets/failures";
 import { callIdOf, consultationOf, customerOf } from "../../records/tickets/items";
 import { describeError, describeFailure, outageOf, statusOf } from "../../records/tickets/names";
@@ -114,12 +116,13 @@ function MicrophoneNotice({ agent: { phone } }: { agent: Agent }) {
 }
 
 function OutageNotice({ agent }: { agent: Agent }) {
+  useServerText();
   const error = outageOf(agent);
   if (!error) return null;
   const sentences = [
     t("The phone is not connected, so no call can reach you."),
-    // It is English, so it keeps its own direction.
-    `\u2068${error.message}\u2069`,
+    // It may be English, so it keeps its own direction.
+    `\u2068${serverText(error.message)}\u2069`,
     t("An administrator can find the cause in Settings, Health."),
   ];
   return <Notice tone="danger" text={sentences.join(" ")} />;
@@ -157,6 +160,7 @@ function StatusChange({ change, onClose }: { change: AgentState; onClose: () => 
 }
 
 export function Notices({ agent, item }: { agent?: Agent; item?: Item }) {
+  useServerText();
   const { refusal, emergencyFailure, transfer } = usePhoneState();
   const error = agent?.phone?.error;
   const failures = agent?.state?.phone_failures;
@@ -177,7 +181,7 @@ export function Notices({ agent, item }: { agent?: Agent; item?: Item }) {
       {refusal && !isRepeated && (
         <Notice
           tone="danger"
-          text={refusal}
+          text={serverText(refusal)}
           onClose={() => dispatch({ type: "refusal", message: "" })}
         />
       )}

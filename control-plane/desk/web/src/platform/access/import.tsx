@@ -4,7 +4,7 @@ import { t } from "../language";
 
 const fieldNames = (): Record<Exclude<Schemas["UserField"], "ignore">, string> => ({
   email: t("E-mail"),
-  name: t("Name"),
+  name: t("Name|person"),
   first_name: t("First name"),
   last_name: t("Last name"),
   roles: t("Roles"),

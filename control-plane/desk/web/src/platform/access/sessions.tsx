@@ -30,7 +30,7 @@ export function Sessions() {
   const columns: Columns<Schemas["Session"]> = {
     [t("Browser")]: ({ user_agent }) => describe(user_agent),
     [t("IP address")]: ({ client }) => client ?? undefined,
-    [t("Login")]: ({ created_at }) => moment(created_at),
+    [t("Login|time")]: ({ created_at }) => moment(created_at),
     [t("Last used")]: ({ used_at }) => moment(used_at),
     [`#${t("Action")}`]: ({ id, is_current }) =>
       is_current ? (

@@ -6,6 +6,7 @@ import { Check, Field, FormDialog, openConfirmation, type Values } from "../form
 import { nearMoment } from "../format";
 import { isId } from "../ids";
 import { LANGUAGE_CODES, t } from "../language";
+import { ServerText } from "../language/server";
 import { ListTable } from "../list";
 import { MEMBER_SKILL, queueName, skillName } from "../names";
 import { Failure } from "../page";
@@ -229,7 +230,7 @@ function UserDialog({ user }: { user?: User }) {
       onSubmit={save}
     >
       <div class="halves">
-        <Field label={t("Name")} name="name" value={user?.name} required />
+        <Field label={t("Name|person")} name="name" value={user?.name} required />
         <Field label={t("E-mail")} name="email" type="email" value={user?.email} required />
       </div>
       <fieldset class="row wrap" onChange={followRoles}>
@@ -326,7 +327,7 @@ function Address({ user, failure }: { user: User; failure?: Schemas["MailFailure
         </span>
       </span>
       <span class="small secondary" dir="auto">
-        {problem}
+        <ServerText text={problem} />
       </span>
     </div>
   );
@@ -344,7 +345,7 @@ export function Users() {
     return <Status tone="ok" word={user.has_totp ? t("Password and code") : t("Password")} />;
   };
   const columns: Columns<User> = {
-    [t("Name")]: (user) => <b>{user.name}</b>,
+    [t("Name|person")]: (user) => <b>{user.name}</b>,
     [t("E-mail")]: (user) => (
       <Address user={user} failure={failures?.find(({ user_id }) => user_id === user.id)} />
     ),

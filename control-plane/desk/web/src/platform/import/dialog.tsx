@@ -1,9 +1,11 @@
 // The dialog of every import: choose a file, check how it is read, import it, and see the result.
+
 import { useState } from "preact/hooks";
 import { Button, Callout, type Children, closeDialog, Dialog, Skeleton } from "ui";
 import { Form, type Values } from "../form";
 import { count } from "../format";
 import { t } from "../language";
+import { serverText, useServerText } from "../language/server";
 import { FileField } from "./file";
 import { OptionFields } from "./options";
 import { type Options, type Preview, type PreviewOperation, toQuery, usePreview } from "./preview";
@@ -60,7 +62,7 @@ function findObstacle(preview: Preview, { required, fieldNames }: ImportProps) {
   const names = missing?.map((field) => fieldNames[field]).join(" / ");
   if (!preview.columns.length) return t("The file has no rows.");
   if (names) return t("Under “Import as”, choose the column that has: {0}.", names);
-  if (preview.problem) return t("The file cannot be read: {0}.", preview.problem);
+  if (preview.problem) return t("The file cannot be read: {0}.", serverText(preview.problem));
   return preview.rows + preview.skipped ? undefined : t("The file has no rows.");
 }
 
@@ -75,6 +77,7 @@ function Verdict({ preview, obstacle }: { preview: Preview; obstacle?: string })
 }
 
 export function ImportDialog(props: ImportProps) {
+  useServerText();
   const { title, kind, previewOperation } = props;
   const [{ file, serial }, setFile] = useState<{ file?: File; serial: number }>({ serial: 0 });
   const [options, setOptions] = useState<Options>({});

@@ -1,7 +1,9 @@
 // What desk has found in a file: its columns, its first numbers, and its problems.
+
 import { type Children, type Columns, Status, Table } from "ui";
 import type { Schemas } from "../api";
 import { t } from "../language";
+import { ServerText } from "../language/server";
 import type { Preview } from "./preview";
 
 const PROBLEMS_PER_PAGE = 10;
@@ -96,7 +98,11 @@ interface ProblemsProps {
 export function ProblemTable({ title, problems, skipped }: ProblemsProps) {
   const columns: Columns<Schemas["RowProblem"]> = {
     [t("Line")]: ({ line }) => line,
-    [t("Problem")]: ({ cause }) => <p class="long lines">{cause}</p>,
+    [t("Problem")]: ({ cause }) => (
+      <p class="long lines">
+        <ServerText text={cause} />
+      </p>
+    ),
   };
   const isCut = problems.length < skipped;
   return problems.length ? (
@@ -115,10 +121,12 @@ export function ProblemTable({ title, problems, skipped }: ProblemsProps) {
 export const Notes = ({ notes }: { notes: string[] }) =>
   notes.length ? (
     <section class="stack tight">
-      <h3>{t("Notes")}</h3>
+      <h3>{t("Notes|remarks")}</h3>
       <ul class="secondary">
         {notes.map((note) => (
-          <li key={note}>{note}</li>
+          <li key={note}>
+            <ServerText text={note} />
+          </li>
         ))}
       </ul>
     </section>

@@ -1,5 +1,5 @@
 // The English text of a message is its key, so tsc finds a message that lacks its translations.
-// A word with several translations has a longer key for each use, and en.ts has its English text.
+// A word with several meanings has a key for each, such as "Name|person". English shows only "Name".
 import { labels } from "ui";
 import { LANGUAGES, loadLanguage } from "./languages";
 import type { Message } from "./messages";
@@ -26,7 +26,12 @@ const plurals = new Intl.PluralRules(language);
 
 /** Translates a message, and fills in its values. */
 export function t(message: Message, ...values: (string | number)[]): string {
-  return fill(catalogue[message] ?? message, values, plurals);
+  return fill(catalogue[message] ?? message.replace(/\|.*/, ""), values, plurals);
+}
+
+/** Adds those that load with the administration pages. A message that the page has already stays. */
+export function addTranslations(more: Record<string, string>) {
+  Object.setPrototypeOf(catalogue, more);
 }
 
 export function chooseLanguage(code: string) {
@@ -45,7 +50,7 @@ Object.assign(labels, {
   next: t("Next"),
   of: "/",
   theme: t("Theme"),
-  system: t("System"),
+  system: t("System|theme"),
   light: t("Light"),
   dark: t("Dark"),
 } satisfies typeof labels);

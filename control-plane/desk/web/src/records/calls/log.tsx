@@ -9,6 +9,7 @@ import { shows } from "../../platform/changes";
 import { useFollow } from "../../platform/follow";
 import { clock, duration, initials, languageName, moment, resultName } from "../../platform/format";
 import { t } from "../../platform/language";
+import { presetName } from "../../platform/language/presets";
 import { queueName } from "../../platform/names";
 import { Failure } from "../../platform/page";
 import { useFallbackInterval } from "../../platform/polling";
@@ -116,7 +117,9 @@ export function CallFacts({ call, item }: { call?: Schemas["Call"]; item?: Item 
     [t("Agent")]:
       whole && (agentsOf(whole).map(nameOf).join(", ") || nameOf(ticket?.agent ?? null)),
     [t("Last agent")]: lastAgent && nameOf(lastAgent),
-    [t("Outcome")]: whole ? outcomesOf(whole).join(", ") : ticket?.disposition,
+    [t("Outcome")]: whole
+      ? outcomesOf(whole).map(presetName).join(", ")
+      : presetName(ticket?.disposition),
   };
   return (
     <>

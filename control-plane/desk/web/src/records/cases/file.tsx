@@ -1,4 +1,5 @@
 // A case's fields, approvals and history.
+
 import { useState } from "preact/hooks";
 import { Button, dialog, Icon, Properties, Select, Status } from "ui";
 import { useAction } from "ui/query";
@@ -6,6 +7,8 @@ import { can, request, type Schemas, useQuery } from "../../platform/api";
 import { Field, FormDialog } from "../../platform/form";
 import { initials, moment } from "../../platform/format";
 import { t } from "../../platform/language";
+import { presetName } from "../../platform/language/presets";
+import { serverText, useServerText } from "../../platform/language/server";
 import { isTooLong, LengthNotice } from "../../platform/length";
 import { Linked } from "../../platform/linked";
 import { Failure } from "../../platform/page";
@@ -19,6 +22,7 @@ const DAY_MS = 86_400_000;
 type File = Schemas["CaseFile"];
 
 function History({ events }: { events: File["history"] }) {
+  useServerText();
   const nameOf = useAuthorNames();
   const describe = ({ kind, author, text }: Schemas["CaseEvent"]) =>
     ({
@@ -28,7 +32,7 @@ function History({ events }: { events: File["history"] }) {
       approved: t("{0} approved: {1}", nameOf(author), text),
       rejected: t("{0} rejected: {1}", nameOf(author), text),
       overdue: t("A deadline was missed."),
-      flow_failed: t("A flow stopped: {0}", text),
+      flow_failed: t("A flow stopped: {0}", kind === "flow_failed" ? serverText(text) : ""),
       note: text,
     })[kind];
   return events.map((event, index) =>
@@ -159,7 +163,7 @@ export function CaseFile({ file }: { file: File }) {
     [t("Deadline")]: deadline && <Status {...deadline} />,
     ...Object.fromEntries(
       names.map((name) => [
-        `${name} `,
+        `${presetName(name)} `,
         file.fields[name] && <bdi key={name}>{file.fields[name]}</bdi>,
       ]),
     ),

@@ -1,14 +1,19 @@
 // What the pages of cases, conversations and contacts share.
+
 import { useState } from "preact/hooks";
 import { dialog, Select, type State } from "ui";
 import { ONCE, SLOW } from "ui/query";
 import { me, request, type Schemas, useQuery } from "../../platform/api";
 import { Field, FormDialog, type Values } from "../../platform/form";
 import { locale, t } from "../../platform/language";
+import { presetName } from "../../platform/language/presets";
 
 export type Case = Schemas["CaseSummary"];
 
-export const useCaseTypes = () => useQuery("GET /v1/case-types", {}, 6 * SLOW).data?.types ?? {};
+export function useCaseTypes() {
+  const types = Object.entries(useQuery("GET /v1/case-types", {}, 6 * SLOW).data?.types ?? {});
+  return Object.fromEntries(types.map(([id, it]) => [id, { ...it, title: presetName(it.title) }]));
+}
 
 export function statusName(status: string): string {
   const names: Record<string, string> = {
@@ -18,7 +23,7 @@ export function statusName(status: string): string {
   };
   return Object.hasOwn(names, status)
     ? (names[status] ?? "")
-    : status.replace(/^./, (first) => first.toUpperCase());
+    : presetName(status.replace(/^./, (first) => first.toUpperCase()));
 }
 
 export function stateOfCase({ status, needs_approval }: Case): State {
@@ -60,7 +65,7 @@ export const CaseFields = ({
 }) => (
   <>
     {names.map((name) => (
-      <Field key={name} label={name} name={`field ${name}`} value={values[name]} />
+      <Field key={name} label={presetName(name)} name={`field ${name}`} value={values[name]} />
     ))}
   </>
 );

@@ -6,7 +6,7 @@ import { t } from "../../platform/language";
 export const contactFieldNames = (): Record<Exclude<Schemas["ImportField"], "ignore">, string> => ({
   phone: t("Phone"),
   email: t("E-mail"),
-  name: t("Name"),
+  name: t("Name|person"),
   first_name: t("First name"),
   last_name: t("Last name"),
   company: t("Company"),

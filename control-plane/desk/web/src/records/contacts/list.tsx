@@ -81,7 +81,7 @@ export function ContactDialog({ member, isMinor, onSaved }: EditProps) {
       onSubmit={save}
     >
       <div class="halves">
-        <Field label={t("Name")} name="name" value={profile?.name} />
+        <Field label={t("Name|person")} name="name" value={profile?.name} />
         <Field label={t("Company")} name="company" value={profile?.company} />
         <Field
           label={t("Phone")}
@@ -140,7 +140,7 @@ export function ContactDialog({ member, isMinor, onSaved }: EditProps) {
 }
 
 export const contactColumns = (): Columns<Contact> => ({
-  [t("Name")]: (contact) => <ContactLink contact={contact} />,
+  [t("Name|person")]: (contact) => <ContactLink contact={contact} />,
   [t("Phone")]: ({ profile, formatted_phones }) =>
     profile.phones[0] && <NumberLink number={profile.phones[0]} formatted={formatted_phones[0]} />,
   [t("E-mail")]: ({ profile }) => profile.emails[0],

@@ -1,7 +1,8 @@
 // The form of what a macro or a rule does to a conversation.
 
-import { anyOf, Select } from "ui";
+import { Select } from "ui";
 import { t } from "../../platform/language";
+import { presetOptions } from "../../platform/language/presets";
 import { namedOptions } from "../../platform/names";
 import { canOwn, useTargets } from "../tickets/targets";
 import { namesById, useLabels } from "./labels";
@@ -104,7 +105,7 @@ export function ActionsFields({ value, onChange }: Props) {
         {field("queue", t("Queue"), namedOptions("queue", queues))}
         {field("agent", t("Owner"), namesById(colleagues.filter(canOwn)))}
         {field("priority", t("Priority"), PRIORITIES)}
-        {field("disposition", t("Outcome"), anyOf(none, dispositions))}
+        {field("disposition", t("Outcome"), { "": none, ...presetOptions(dispositions) })}
         {select(t("Status"), { "": none, ...STATUS_ACTIONS }, status, setStatus)}
         {status === "snoozed" && (
           <label class="field">

@@ -1,7 +1,9 @@
 // Who has got an e-mail, and who has not.
+
 import { type State, Status } from "ui";
 import type { Schemas } from "../../platform/api";
 import { t } from "../../platform/language";
+import { ServerText } from "../../platform/language/server";
 
 type Message = Schemas["MessageView"];
 
@@ -37,14 +39,14 @@ export function MessageStatus({ message }: { message: Message }) {
 
 /** An outsourced agent gets no addresses. */
 export const Deliveries = ({ message }: { message: Message }) => (
-  <ul class="deliveries small" aria-label={t("E-mail")}>
+  <ul class="deliveries small" aria-label={t("E-mail|medium")}>
     {message.deliveries.map(({ address, status, problem }, index) => (
       <li key={address + index}>
-        <bdi>{address || t("E-mail")}</bdi>
+        <bdi>{address || t("E-mail|medium")}</bdi>
         <Status {...stateOf(status)} />
         {problem && (
           <span class="secondary" dir="auto">
-            {problem}
+            <ServerText text={problem} />
           </span>
         )}
       </li>

@@ -8,6 +8,7 @@ import { shows } from "../../platform/changes";
 import { useFollow } from "../../platform/follow";
 import { moment, nearMoment, resultName } from "../../platform/format";
 import { t } from "../../platform/language";
+import { serverText, useServerText } from "../../platform/language/server";
 import { displayName, queueName } from "../../platform/names";
 import { useAuthorNames } from "./authors";
 import { textOf } from "./context";
@@ -55,7 +56,10 @@ function describeActivity(
     case "deleted":
       return ["chat", t("This message was deleted.")];
     case "notice":
-      return ["chat", about(message.text || t("The customer opened the chat from a link."))];
+      return [
+        "chat",
+        about(serverText(message.text) || t("The customer opened the chat from a link.")),
+      ];
     case "pending":
       return ["pause", t("Waiting for the customer")];
     case "snoozed":
@@ -102,7 +106,7 @@ function describeEvent({ event, text, author }: Message, nameOf: NameOf) {
     not_understood: t("The bot did not understand twice, and handed over."),
     ambiguous: t("Several answers fitted, so the bot handed over."),
     flow_handover: t("The flow {0} handed over.", displayName("flow", flow)),
-    flow_failed: t("A flow stopped: {0}", flow),
+    flow_failed: t("A flow stopped: {0}", event === "flow_failed" ? serverText(flow) : ""),
     undelivered: t("A message was not delivered."),
     opted_out: t("The customer wants no more SMS."),
     opted_in: t("The customer accepts SMS again."),
@@ -124,6 +128,7 @@ function CallBack({ message }: { message: Message }) {
 }
 
 function Event({ message }: { message: Message }) {
+  useServerText();
   const nameOf = useAuthorNames();
   const { activity } = message;
   const [icon, text] = activity

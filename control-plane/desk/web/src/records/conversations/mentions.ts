@@ -26,7 +26,9 @@ export function findMentions(text: string, people: Person[]): string[] {
 
 /** Returns the `@` or `/` that begins the words before the caret, with those words. */
 export function findTrigger(text: string, caret: number) {
+  // Chinese and Japanese input methods write these for "/". After a word, they are punctuation.
+  const typed = text.slice(0, caret).replace(/(?<=^|[\s，。])[、・]|／/g, "/");
   const [, key, words = ""] =
-    /(?:^|[\s\p{sc=Han}，。])([@/])((?:[^\s@/][^\n@/]{0,39})?)$/u.exec(text.slice(0, caret)) ?? [];
+    /(?:^|[\s\p{sc=Han}，。])([@/])((?:[^\s@/][^\n@/]{0,39})?)$/u.exec(typed) ?? [];
   return key ? { key, words, start: caret - words.length - 1 } : undefined;
 }

@@ -1,4 +1,5 @@
 // One message or note.
+
 import { useEffect, useState } from "preact/hooks";
 import { Button, Icon, url } from "ui";
 import { useAction } from "ui/query";
@@ -6,6 +7,7 @@ import { can, me, refreshRecord, request, type Schemas, useUserNames } from "../
 import { openConfirmation } from "../../platform/form";
 import { duration, initials, languageName, moment, nearMoment } from "../../platform/format";
 import { language, locale, t } from "../../platform/language";
+import { ServerText } from "../../platform/language/server";
 import { Linked } from "../../platform/linked";
 import { Failure } from "../../platform/page";
 import { DeleteNoteButton } from "../calls/note";
@@ -29,7 +31,7 @@ function File({ file, href }: { file: Schemas["FileView"]; href: string }) {
   if (!file.is_stored)
     return (
       <span class="small secondary">
-        <bdi>{file.name}</bdi>: {file.problem ?? t("Loading")}
+        <bdi>{file.name}</bdi>: {file.problem ? <ServerText text={file.problem} /> : t("Loading")}
       </span>
     );
   // Each download adds a row to the audit log, so the player learns the length only when it plays.
@@ -58,6 +60,12 @@ function File({ file, href }: { file: Schemas["FileView"]; href: string }) {
 function Text({ message, isMail }: { message: Message; isMail: boolean }) {
   const nameOf = useUserNames();
   if (isMail && message.kind !== "note") return <MailMessage message={message} />;
+  if (message.kind === "note" && message.author === "bot")
+    return (
+      <p class="lines" dir="auto">
+        <ServerText text={message.text} />
+      </p>
+    );
   const text = [message.text, ...message.choices.map((choice) => `• ${choice}`)].join("\n");
   if (!message.text) return null;
   return (
@@ -253,7 +261,7 @@ export function Turn(props: TurnProps) {
         <Contexts contexts={message.context} />
         {showsHtml ? (
           <iframe
-            title={t("E-mail")}
+            title={t("E-mail|medium")}
             src={url`/v1/messages/${id}/html`}
             sandbox="allow-popups allow-popups-to-escape-sandbox"
           />
@@ -279,7 +287,7 @@ export function Turn(props: TurnProps) {
         {problem && !hasMailProblem(message) && (
           <div class="small problem">
             {isCustomer && <b>{t("This message cannot be shown completely.")} </b>}
-            {problem}
+            <ServerText text={problem} />
           </div>
         )}
         <div class="row wrap files">

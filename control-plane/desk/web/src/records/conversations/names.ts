@@ -52,7 +52,7 @@ export const PRIORITIES: Record<Conversation["priority"], string> = {
 export function mediumName({ medium, channel }: Pick<Conversation, "medium" | "channel">): string {
   const names: Record<string, string> = {
     chat: t("Chat"),
-    email: t("E-mail"),
+    email: t("E-mail|medium"),
     voicemail: t("Voicemail"),
     call: t("Call"),
     whatsapp: "WhatsApp",

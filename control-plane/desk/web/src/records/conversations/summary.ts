@@ -3,6 +3,7 @@
 import { type Schemas, useUserNames } from "../../platform/api";
 import { span } from "../../platform/format";
 import { t } from "../../platform/language";
+import { presetName } from "../../platform/language/presets";
 import { queueName } from "../../platform/names";
 import { useLabels } from "./labels";
 import { PRIORITIES } from "./names";
@@ -31,7 +32,7 @@ export function useActionsSummary() {
       [t("Priority"), priority && PRIORITIES[priority]],
       [t("Add labels"), names(actions.add_labels)],
       [t("Remove labels"), names(actions.remove_labels)],
-      [t("Outcome"), actions.disposition],
+      [t("Outcome"), presetName(actions.disposition)],
       [t("Snooze"), minutes && span(minutes * 60_000)],
     ].flatMap(([name, value]) => (value ? `${name}: ${value}` : []));
     const ending = status && !minutes ? [STATUS_ACTIONS[actions.is_spam ? "spam" : status]] : [];

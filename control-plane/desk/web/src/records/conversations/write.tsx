@@ -22,7 +22,7 @@ export function WriteButton({ contact }: { contact: Schemas["ContactView"] }) {
   const form = (
     <FormDialog
       title={t("Write to the customer")}
-      submit={t("Next")}
+      submit={t("Next|step")}
       onSubmit={async ({ text }) => {
         const body = ways[Number(text("way"))]?.body;
         if (body)

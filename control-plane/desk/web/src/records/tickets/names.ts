@@ -1,6 +1,8 @@
 // The words for the states of agents, items and phones.
+
 import type { Agent, Item, VoxmeshError } from "voxmesh";
 import { t } from "../../platform/language";
+import { presetName } from "../../platform/language/presets";
 import type { CallFailure } from "./failures";
 import { consultationOf, isCall, isDialling } from "./items";
 import type { CallObstacle } from "./readiness";
@@ -49,7 +51,10 @@ export const statusOf = ({ status, reason }: { status: string; reason: string | 
   };
   if (status === "available") return { tone: "ok", word: t("Available") } as const;
   if (status === "offline") return { tone: "idle", word: t("Offline") } as const;
-  return { tone: "warn", word: reason ? (reasons[reason] ?? reason) : t("Away") } as const;
+  return {
+    tone: "warn",
+    word: reason ? (reasons[reason] ?? presetName(reason)) : t("Away"),
+  } as const;
 };
 
 /** Returns why no call can reach the agent, whatever the status says. The microphone has its own status. */

@@ -6,6 +6,7 @@ import { useAction } from "ui/query";
 import { can, request, type Schemas, useQuery, useUserNames } from "../../../platform/api";
 import { Check, DangerButton, Form, FormDialog } from "../../../platform/form";
 import { languageName, moment, recently } from "../../../platform/format";
+import { serverText, useServerText } from "../../../platform/language/server";
 import { displayNames } from "../../../platform/names";
 import { Failure, Loaded } from "../../../platform/page";
 import { ArticleDialog } from "../../knowledge/editor";
@@ -69,6 +70,7 @@ function DraftView({ draft }: { draft: Draft }) {
 }
 
 function Verdict({ overview }: { overview: Overview }) {
+  useServerText();
   const summary = currentSummary(overview);
   const tests = useResults(overview)?.tests ?? [];
   const broken = tests.filter(({ published, draft }) => draft.failure && !published.failure);
@@ -76,7 +78,9 @@ function Verdict({ overview }: { overview: Overview }) {
     return <Callout tone="warn">{t("There are no tests")}</Callout>;
   if (!summary)
     return overview.run?.error && overview.run.version === overview.version ? (
-      <Callout tone="danger">{t("The last run has failed: {0}", overview.run.error)}</Callout>
+      <Callout tone="danger">
+        {t("The last run has failed: {0}", serverText(overview.run.error))}
+      </Callout>
     ) : (
       <Progress {...overview} />
     );

@@ -1,9 +1,11 @@
 // The state of the last run, and the table of its tests.
+
 import { Fragment } from "preact";
 import { Button, Card, Dialog, dialog, Empty, Icon, Meter, Scroll, Status } from "ui";
 import { LIVE, ONCE, useAction } from "ui/query";
 import { request, type Schemas, useQuery } from "../../../platform/api";
 import { count, recently } from "../../../platform/format";
+import { serverText, useServerText } from "../../../platform/language/server";
 import { Failure } from "../../../platform/page";
 import { t } from "../language";
 import { describeTurn, expectationsOf, type Overview, stepsOf, testsHref } from "./names";
@@ -124,6 +126,7 @@ function ResultRows({ result, hasDrafts }: { result: Result; hasDrafts: boolean 
 
 /** Shows the failures first. With `limit`, it links to the others. */
 export function TestsCard({ overview, limit }: { overview: Overview; limit?: number }) {
+  useServerText();
   const { run } = overview;
   const summary = run?.summary;
   const failsFirst = (it: Result) => (it.draft.failure ? 0 : 1);
@@ -141,7 +144,7 @@ export function TestsCard({ overview, limit }: { overview: Overview; limit?: num
   );
   const isOld = summary && !currentSummary(overview);
   const footer = run?.error
-    ? t("The last run has failed: {0}", run.error)
+    ? t("The last run has failed: {0}", serverText(run.error))
     : t(
         isOld
           ? "Something has changed since this run."

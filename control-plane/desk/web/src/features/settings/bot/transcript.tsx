@@ -2,6 +2,7 @@
 
 import { Badge, Button, type Children, Icon, type IconName, Meter, Properties } from "ui";
 import { can } from "../../../platform/api";
+import { ServerText } from "../../../platform/language/server";
 import { displayName, queueName } from "../../../platform/names";
 import { useActionsSummary } from "../../../records/conversations/actions";
 import { t } from "../language";
@@ -122,7 +123,9 @@ function StepView({ step }: { step: Step }) {
           title={t("Hands over")}
           badge={step.queue && <span class="tag">{queueName(step.queue)}</span>}
         >
-          <p class="lines secondary">{step.note}</p>
+          <p class="lines secondary">
+            <ServerText text={step.note} />
+          </p>
         </Event>
       );
     default:

@@ -45,7 +45,7 @@ const KINDS: Grammar["kinds"] = {
     initial: { approve: "" },
   },
   wait: {
-    title: "Wait",
+    title: "Wait|verb",
     icon: "snooze",
     keys: `wait ${EXITS}`,
     initial: { wait: { minutes: 60 } },

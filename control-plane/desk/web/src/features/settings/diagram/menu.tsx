@@ -6,6 +6,7 @@ import type { BodyProps } from "../editor/sections";
 import { Labelled } from "../form/context";
 import { asText, asTexts, asValues, type Json, type Values, withKey } from "../form/shape";
 import { useReceivers, useSite } from "../form/sources";
+import { describeWeek } from "../form/times";
 import { t } from "../language";
 import { PromptFile } from "../telephony/prompt-file";
 import { changeLanguages, findUntranslated } from "../telephony/starters";
@@ -67,7 +68,7 @@ function summaryOf(step: Values) {
   return [
     queueName(asText(step.queue)),
     displayName("calendar", asText(step.calendar)),
-    step.hours,
+    describeWeek(asText(step.hours)),
     language,
     ...asTexts(step.dial),
     prompt && `“${prompt}”`,

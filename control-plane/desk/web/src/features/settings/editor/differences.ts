@@ -19,6 +19,7 @@ export interface Subject {
 export interface Wording {
   t: (message: Message, ...values: string[]) => string;
   languageName: (code: string) => string;
+  describeWeek?: (hours: string) => string;
   /** Returns the name of what a value from this list refers to. */
   nameOf?: (source: Source | undefined, id: string) => string;
 }
@@ -50,7 +51,7 @@ export function describeChanges(
   before: Values,
   after: Values,
   { form, fields }: Subject,
-  { t, languageName, nameOf = (_, id) => id }: Wording,
+  { t, languageName, describeWeek = String, nameOf = (_, id) => id }: Wording,
 ): Change[] {
   function enter(at: Position, key: string): Position {
     if (isMap(at)) {
@@ -78,6 +79,7 @@ export function describeChanges(
       return entries.join(", ");
     }
     if (findSpec(at.names)?.source === "language") return languageName(`${value}`);
+    if (findSpec(at.names)?.control === "week") return describeWeek(`${value}`);
     const choice = findChoice(at.names, `${value}`);
     return choice ? t(choice) : nameOf(findSpec(at.names)?.source, `${value}`);
   }

@@ -9,6 +9,7 @@ import { request, useQuery } from "../../../platform/api";
 import { DangerButton } from "../../../platform/form";
 import { isEnter } from "../../../platform/keys";
 import { language } from "../../../platform/language";
+import { ServerText, serverText } from "../../../platform/language/server";
 import { displayName } from "../../../platform/names";
 import { Failure, Page, useTitle } from "../../../platform/page";
 import { FormContext, Labelled } from "../form/context";
@@ -165,7 +166,13 @@ function describeError(error: Problem | undefined, isNew: boolean, form: string,
   if (isNew && error?.reason === "VERSION_MISMATCH") return nameTaken();
   const found = locate(error);
   if (!found) return undefined;
-  const { label, message } = reword(found, form, fields, t);
+  const { label, message } = reword(
+    found,
+    form,
+    fields,
+    t,
+    language === "en" ? undefined : serverText,
+  );
   const plain = PLAIN_ERRORS.find(([pattern]) => pattern.test(found.words))?.[1];
   return { path: found.path, label, message: plain ? t(plain) : message };
 }
@@ -176,12 +183,14 @@ function ReadOnlyNotice({ set, problem }: Opened) {
     <div class="notice row warn">
       <Icon name="lock" />
       <p>
-        {set
-          ? t(
-              "This is kept in git, in the set {0}. Your operator can change it there, or release it.",
-              set,
-            )
-          : problem}
+        {set ? (
+          t(
+            "This is kept in git, in the set {0}. Your operator can change it there, or release it.",
+            set,
+          )
+        ) : (
+          <ServerText text={problem} />
+        )}
       </p>
     </div>
   );

@@ -8,6 +8,7 @@ import { languageName, moment } from "../../../platform/format";
 import { displayName } from "../../../platform/names";
 import { Failure, Loaded } from "../../../platform/page";
 import { referenceName } from "../form/sources";
+import { describeWeek } from "../form/times";
 import { t } from "../language";
 import { diff } from "./diff";
 import { type Change, describeChanges, type Subject } from "./differences";
@@ -46,6 +47,7 @@ export function Comparison(props: { subject: Subject; before: string; after: str
         describeChanges(old.values, now.values, subject, {
           t,
           languageName,
+          describeWeek,
           nameOf: referenceName,
         }),
       )

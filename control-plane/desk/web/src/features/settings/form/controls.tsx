@@ -1,9 +1,11 @@
 // The controls of single values and of lists of words.
+
 import { useContext, useId, useState } from "preact/hooks";
 import { Button, Icon } from "ui";
 import { languageName } from "../../../platform/format";
 import { isEnter } from "../../../platform/keys";
 import { language } from "../../../platform/language";
+import { presetName } from "../../../platform/language/presets";
 import { t } from "../language";
 import {
   type ControlAttributes,
@@ -27,6 +29,15 @@ const NUMBER = "number:";
 
 const orNothing = ({ shape }: FieldProps, text: string) =>
   text === "" && shape.isOptional ? undefined : text;
+
+/** These have the names that desk begins with, which stay English in the document. */
+const PRESET_FIELDS =
+  /^workspace\.\w*(dispositions|reasons)$|^cases\.types\.(title|fields|statuses)$/;
+
+function showPreset({ names }: Pick<FieldProps, "names">, text: string) {
+  const name = names.at(-1) === "statuses" ? text.replace(/^./, (it) => it.toUpperCase()) : text;
+  return PRESET_FIELDS.test(names.join(".")) && presetName(name) !== name ? presetName(name) : text;
+}
 
 export function Options({ of }: { of: Record<string, string> }) {
   return Object.entries(of).map(([value, name]) => (
@@ -72,7 +83,7 @@ export function Reference(props: {
 
 export function StringField(props: FieldProps) {
   const { source, control, empty = "None", example, complete } = specOf(props);
-  const value = asText(props.value);
+  const value = showPreset(props, asText(props.value));
   const change = (text: string) => props.onChange(orNothing(props, text));
   const onInput = ({ currentTarget }: { currentTarget: { value: string } }) =>
     change(currentTarget.value);
@@ -128,7 +139,7 @@ export function VoicemailField(props: FieldProps) {
         <Reference
           source="queue"
           value={queue}
-          empty={t("Automatic")}
+          empty={t("Automatic|choice")}
           attributes={attributes}
           onChange={change}
         />
@@ -289,10 +300,12 @@ export function ChipsField(
               key={entry}
               type="button"
               class="chip"
-              aria-label={t("Remove {0}", isLanguage ? entry : nameOf(entry))}
+              aria-label={t("Remove {0}", isLanguage ? entry : showPreset(props, nameOf(entry)))}
               onClick={() => change(entries.filter((other) => other !== entry))}
             >
-              <bdi class="truncate">{isLanguage ? languageName(entry) : nameOf(entry)}</bdi>
+              <bdi class="truncate">
+                {isLanguage ? languageName(entry) : showPreset(props, nameOf(entry))}
+              </bdi>
               <Icon name="close" kind="small" />
             </button>
           ))}

@@ -6,6 +6,7 @@ import { ONCE } from "ui/query";
 import { can, useQuery } from "../../../platform/api";
 import { languageName } from "../../../platform/format";
 import { LANGUAGE_CODES, locale } from "../../../platform/language";
+import { presetName } from "../../../platform/language/presets";
 import { displayName, type NameKind, namedOptions, skillName } from "../../../platform/names";
 import { namesById } from "../../../records/conversations/labels";
 import { t } from "../language";
@@ -89,7 +90,8 @@ export function useOptions(source: Source | undefined): Record<string, string> |
   }
   if (owners) return namesById(owners);
   if (articles) return byName(Object.entries(articles.titles));
-  if (caseTypes) return byName(Object.entries(caseTypes).map(([id, { title }]) => [id, title]));
+  if (caseTypes)
+    return byName(Object.entries(caseTypes).map(([id, { title }]) => [id, presetName(title)]));
   if (is("step")) return steps?.labels;
   const named = objects?.filter(({ kind }) => kind === source).map(({ name }) => name);
   const skills = objects?.find(({ kind }) => kind === "centre")?.values.skills;

@@ -20,6 +20,14 @@ const MONDAY = Date.UTC(2024, 0, 1, 12);
 const LEAP_YEAR = 2024;
 const USUAL: Period = ["09:00", "17:00"];
 
+/** Returns hours such as "mon-fri 9-17" with the days in the page's language. */
+export function describeWeek(text: string) {
+  const week = readWeek(text);
+  const nameOf = (day: number) =>
+    formatTime(MONDAY + day * DAY_MS, { weekday: "short", timeZone: "UTC" });
+  return week ? writeWeek(week, nameOf) : text;
+}
+
 function Day(props: { index: number; periods: Period[]; onChange: (periods: Period[]) => void }) {
   const { periods, onChange } = props;
   const name = formatTime(MONDAY + props.index * DAY_MS, { weekday: "long", timeZone: "UTC" });

@@ -31,7 +31,8 @@ export function readWeek(text: string): Week | undefined {
   return week;
 }
 
-export function writeWeek(week: Week): string {
+/** A page passes the names of the days in its language. */
+export function writeWeek(week: Week, nameOf = (day: number) => DAYS[day]?.slice(0, 3)): string {
   const times = week.map((periods) =>
     periods.map(([from, until]) => `${from}-${until === "00:00" ? "24:00" : until}`).join(" "),
   );
@@ -39,7 +40,7 @@ export function writeWeek(week: Week): string {
     if (!text || times[first - 1] === text) return [];
     let last = first;
     while (times[last + 1] === text) last++;
-    const names = [...new Set([first, last])].map((day) => DAYS[day]?.slice(0, 3));
+    const names = [...new Set([first, last])].map(nameOf);
     return `${names.join("-")} ${text}`;
   });
   return parts.join(", ");

@@ -1,4 +1,5 @@
 // Rewrites the server's messages, which name the keys of a document, with the labels of its form.
+import type { Translate } from "../../../platform/language/translator";
 import type { Message } from "../language";
 import { findSpec } from "./fields";
 import type { Fields, Shape } from "./shape";
@@ -24,14 +25,31 @@ function follow(form: string, fields: Fields, path: string) {
   return { names, object };
 }
 
-/** Returns the label of the field that a message is about, and the message as it reads there. */
+/** Returns the label of the field that a message is about, and the message as it reads there. `translateText` is for another language than English. */
 export function reword(
   { path, words }: { path: string; words: string },
   form: string,
   fields: Fields,
   translate: (message: Message) => string,
+  translateText?: Translate,
 ) {
   const { names, object } = follow(form, fields, path);
+  const label = findSpec(names)?.label;
+  const capitalize = (text: string) => text.replace(/^./, (first) => first.toUpperCase());
+  if (translateText) {
+    const labelOf = (subject: string) => {
+      const key =
+        subject
+          .replace(/\[\d+\]/g, "")
+          .split(".")
+          .at(-1) ?? "";
+      if (subject.replace(/\[(\d+)\]/g, ".$1") === path) return "";
+      const spec = findSpec([...object.names, key]);
+      return spec && translate(spec.label);
+    };
+    const own = words.replace(/^step \S+: |^\S+ is not valid: /, "");
+    return { label, message: capitalize(translateText(own, labelOf)) };
+  }
   const withoutSubject = words
     .replace(/^step \S+: /, "")
     .replace(/^([\w.[\]-]+)(: | (?="))?(?= (?!or |and )|(?<= ))/, (whole, subject, separator) =>
@@ -43,8 +61,6 @@ export function reword(
     const spec = isKey && findSpec([...object.names, word]);
     return spec ? `“${translate(spec.label)}”` : word;
   };
-  const message = withoutSubject
-    .replace(/"[^"]*"|(?<!\b(?:the|a|is) )\b[a-z_]+\b/g, toLabel)
-    .replace(/^./, (first) => first.toUpperCase());
-  return { label: findSpec(names)?.label, message };
+  const message = withoutSubject.replace(/"[^"]*"|(?<!\b(?:the|a|is) )\b[a-z_]+\b/g, toLabel);
+  return { label, message: capitalize(message) };
 }

@@ -3,6 +3,7 @@ import { Badge, Button, Callout, type Columns, Status } from "ui";
 import { useParam } from "ui/router";
 import { useQuery } from "../../../platform/api";
 import { moment } from "../../../platform/format";
+import { serverText, useServerText } from "../../../platform/language/server";
 import { displayName } from "../../../platform/names";
 import { Collection, editHref, type Row, type Starter } from "../collection";
 import { FlowDiagram } from "../diagram/flow";
@@ -49,6 +50,7 @@ function useRuleStarters(): Starter[] | undefined {
 const orderOf = ({ name }: Row) => `${displayName("flow", name)}\0${name}`;
 
 export function Rules() {
+  useServerText();
   const { query, rowsOf } = useFlows();
   const rulesOf: typeof rowsOf = (data) =>
     rowsOf(data)
@@ -69,7 +71,7 @@ export function Rules() {
       if (hasDraft) return <Badge tone="warn" word={t("Draft")} />;
       if (known[text]?.is_paused) return <Status tone="idle" word={t("Paused")} />;
       if (failures.some(({ id }) => id === name))
-        return <Status tone="danger" word={t("Failed")} />;
+        return <Status tone="danger" word={t("Failed|error")} />;
       return known[text] && <Status tone="ok" word={t("Active")} />;
     },
     [t("When")]: part(summary.event),
@@ -86,7 +88,7 @@ export function Rules() {
           <a class="medium" href={location.pathname + editHref("flow", id)}>
             {displayName("flow", id)}
           </a>{" "}
-          {t("Failures: {0}. The last was at {1}: {2}", count, moment(at), error)}
+          {t("Failures: {0}. The last was at {1}: {2}", count, moment(at), serverText(error))}
         </Callout>
       ))}
     </>

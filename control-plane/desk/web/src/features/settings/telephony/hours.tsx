@@ -10,6 +10,7 @@ import { Collection } from "../collection";
 import { backendOf } from "../editor/backends";
 import { convert } from "../editor/draft";
 import { asList, asText } from "../form/shape";
+import { describeWeek } from "../form/times";
 import { t } from "../language";
 import { ApplyDialog, UsedBy, useQueues, useQueuesWithoutHours } from "./calendar-use";
 import { type TelephonyObject, useTelephonyList } from "./list";
@@ -85,7 +86,7 @@ export function HoursPage() {
       ]}
       columns={{
         [t("Status")]: ({ text }) => <Now key={text} text={text} />,
-        [t("Weekly hours")]: ({ values }) => asText(values.hours) || t("Always open"),
+        [t("Weekly hours")]: ({ values }) => describeWeek(asText(values.hours)) || t("Always open"),
         [t("Time zone")]: ({ values }) => asText(values.time_zone),
         [t("Used by")]: ({ used_by }) =>
           used_by?.map((key) => displayNames.value[key] ?? key.split("/")[1]).join(", ") || (

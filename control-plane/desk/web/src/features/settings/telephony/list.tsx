@@ -1,7 +1,9 @@
 // What the lists of queues, calendars and menus share.
+
 import { useEffect } from "preact/hooks";
 import { Callout, type Columns } from "ui";
 import type { Reply } from "../../../platform/api";
+import { ServerText } from "../../../platform/language/server";
 import type { Values } from "../form/shape";
 import { useTelephony } from "../form/sources";
 import { t } from "../language";
@@ -20,6 +22,10 @@ export function useTelephonyList() {
     setColumn: (query.data?.objects.some(({ set }) => set)
       ? { [t("Kept in git")]: ({ set }) => set || undefined }
       : {}) as Columns<TelephonyObject>,
-    notice: problem && <Callout tone="warn">{problem}</Callout>,
+    notice: problem && (
+      <Callout tone="warn">
+        <ServerText text={problem} />
+      </Callout>
+    ),
   };
 }

@@ -27,7 +27,7 @@ export const AUTOMATION: Specs = {
   note: { label: "Note", control: "long" },
   fields: "Fields",
   approve: { label: "Request to the supervisor", control: "long" },
-  "flow.steps.wait": "Wait",
+  "flow.steps.wait": "Wait|verb",
   "wait.minutes": "Minutes",
   "wait.status": "Until the case has the status",
   handover: { label: "Queue", source: "queue", empty: "That of the channel" },

@@ -25,7 +25,7 @@ export const CAMPAIGNS: Specs = {
   retry_minutes: { label: "Pause before the next attempt (minutes)", hint: "0 ends the lead." },
   busy: "Busy",
   no_answer: "No answer",
-  failed: "Failed",
+  failed: "Failed|error",
   machine: "Answering machine",
   abandoned: "Abandoned",
   unknown: "Unknown",

@@ -47,9 +47,9 @@ export const CHOICES: Record<string, Record<string, Message>> = {
     write: "It writes from your articles, and can be wrong",
   },
   expect: {
-    text: "Text",
+    text: "Text|kind",
     code: "A code, such as an order number",
-    number: "Number",
+    number: "Number|numeric",
     email: "E-mail address",
     file: "File",
   },

@@ -18,7 +18,7 @@ export const RULES: Specs = {
   "filter.label": { label: "It has all these labels", control: "labels" },
   "filter.agent": { label: "Owner", source: "owner", empty: "All" },
   "filter.medium": { label: "Kind of channel", source: "channelKind", empty: "All" },
-  "filter.is_email": { label: "E-mail", control: "yesOrNo" },
+  "filter.is_email": { label: "E-mail|medium", control: "yesOrNo" },
   "filter.overdue": { label: "Overdue", control: "yesOrNo" },
   "filter.close_reason": { label: "Resolved as", empty: "All" },
   "filter.from": { label: "Began at or after (Unix milliseconds)" },

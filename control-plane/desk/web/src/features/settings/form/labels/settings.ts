@@ -78,7 +78,7 @@ export const SETTINGS: Specs = {
   voice_percent: "Calls",
   chat_percent: "Web chat",
   messenger_percent: "Messengers",
-  email_percent: "E-mail",
+  email_percent: "E-mail|medium",
   voicemail_percent: "Voicemail",
   service_level_customers: threshold("The last hour is below target, with at least (customers)"),
   waiting_customers: threshold("Too many wait in a queue (customers)"),
