@@ -211,7 +211,7 @@ async fn set_translation(
         invalid("agent_language", "must differ from language")
     );
     let engines = &cx.config.engines;
-    ensure!(engines.translation.is_some() || input.mode.is_none(), no_engine("translation"));
+    ensure!(cx.can_translate() || input.mode.is_none(), no_engine("translation"));
     let speaks = input.mode == Some(TranslationMode::Interpreter);
     ensure!(engines.synthesis.is_some() || !speaks, no_engine("synthesis"));
     let mut db = cx.store.write().await?;
