@@ -31,13 +31,15 @@ macro_rules! bundled {
     };
 }
 
-/// The workspace, the administration pages and the widget each have a file for a language.
+/// The workspace, the administration pages and the widget each have a file for a language. The widget has more.
 macro_rules! catalogues {
-    ($($code:literal),*) => {
+    ($($code:literal),*; widget: $($more:literal),*) => {
         [$(
             ($code, bundled!(concat!("catalogues/", $code, ".js"), "text/javascript")),
             (concat!($code, "-admin"), bundled!(concat!("catalogues/", $code, "-admin.js"), "text/javascript")),
             (concat!($code, "-chat"), bundled!(concat!("catalogues/", $code, "-chat.js"), "text/javascript")),
+        )* $(
+            (concat!($more, "-chat"), bundled!(concat!("catalogues/", $more, "-chat.js"), "text/javascript")),
         )*]
     };
 }
@@ -54,7 +56,8 @@ pub(crate) fn register_messages(app: &mut App) {
 }
 
 fn catalogues(app: &App) -> MethodRouter {
-    let scripts = catalogues!("ar", "de", "es", "fr", "id", "ja", "pt", "zh");
+    let scripts =
+        catalogues!("ar", "de", "es", "fr", "id", "ja", "pt", "zh"; widget: "ms", "th", "vi");
     let scripts = scripts.into_iter().map(|(name, file)| (name.to_owned(), file));
     let messages = app.all().iter().map(|Catalogue { language, json }| {
         let path = format!("../messages/{language}.json");

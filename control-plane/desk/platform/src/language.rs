@@ -14,8 +14,10 @@ const DETECTED: &str = "ara:ar ben:bn ces:cs cmn:zh dan:da deu:de ell:el eng:en 
 
 const SAMPLE_CHARS_MAX: usize = 400;
 const COMMON_WORDS_MIN: usize = 2;
+/// Trigrams take Vietnamese without diacritics for other languages, so this many of its words overrule them.
+const VIETNAMESE_WORDS_MIN: usize = 4;
 /// Trigrams need more than a chat message has, so these words decide for a short text in Latin letters.
-const COMMON_WORDS: [(&str, &str); 8] = [
+const COMMON_WORDS: [(&str, &str); 9] = [
     (
         "de",
         "ich nicht ist und das der die mein meine habe bitte wo wie ein eine mit noch kann \
@@ -31,10 +33,19 @@ const COMMON_WORDS: [(&str, &str); 8] = [
         "el la mi es y los las del donde esta hola quiero por una con como tengo gracias ha que",
     ),
     ("fr", "le la je est et les mon ma pas bonjour ou une avec pour merci vous jai que"),
-    ("id", "saya tidak yang dan ini belum ada dengan untuk bisa sudah mau"),
+    (
+        "id",
+        "saya tidak yang dan ini belum ada dengan untuk bisa sudah mau tolong pesanan mana kapan \
+        ingin bicara ngomong sama gak dong aku lupa berapa terima kasih boleh nak mahu cakap sila",
+    ),
     ("it", "il la mio mia non e che ho dove ciao una con per grazie sono come"),
     ("nl", "ik niet is en het mijn heb een waar hoe met nog kan graag"),
     ("pt", "o meu minha nao e os onde esta ola quero uma com como tenho obrigado que ainda"),
+    (
+        "vi",
+        "toi minh khong cua duoc muon giup chua voi cho hang nhan vien nguoi gap chuyen khau quen \
+        dau nhieu nhung khi xin chao vui tien giao roi",
+    ),
 ];
 
 /// Returns the code of ISO 639-3, or else what it was given.
@@ -69,10 +80,14 @@ pub fn detect(text: &str) -> Option<(&'static str, bool)> {
         return (!sample.contains(['پ', 'چ', 'ژ', 'گ', 'ک', 'ی', 'ے'])).then_some(("ar", true));
     }
     let (_, tag) = pairs().find(|(code, _)| *code == found.lang().code())?;
+    let is_vietnamese = |(count, tag): (usize, &str)| tag == "vi" && count >= VIETNAMESE_WORDS_MIN;
+    if count_common_words(&sample).into_iter().any(is_vietnamese) {
+        return Some(("vi", true));
+    }
     if found.is_reliable() { Some((tag, true)) } else { guess(&sample).map(|tag| (tag, false)) }
 }
 
-fn count_common_words(text: &str) -> [(usize, &'static str); 8] {
+fn count_common_words(text: &str) -> [(usize, &'static str); 9] {
     let words = crate::words::words(&crate::words::excerpt(text, SAMPLE_CHARS_MAX), false);
     let count =
         |common: &str| common.split(' ').filter(|word| words.iter().any(|own| own == word)).count();
@@ -91,9 +106,22 @@ fn guess(text: &str) -> Option<&'static str> {
     (best >= COMMON_WORDS_MIN && best > second).then_some(tag)
 }
 
+fn detected_as(tag: &str) -> &str {
+    Some(primary(tag)).filter(|tag| *tag != "ms").unwrap_or("id")
+}
+
 /// Returns a conversation's language after a message, and whether it leaves little doubt. A guess replaces
 /// the known language only if that has a list of common words too, and the message has clearly fewer of those.
-pub fn after_message(known: Option<String>, text: &str) -> (Option<String>, bool) {
+///
+/// `declared` is the language of the widget's page or the customer's app. Detection takes Malay for Indonesian, so
+/// the known language, or else that one, decides between them.
+pub fn after_message(
+    known: Option<String>,
+    declared: Option<&str>,
+    text: &str,
+) -> (Option<String>, bool) {
+    let declared = declared.and_then(read_tag);
+    let known = known.or_else(|| declared.clone());
     let Some((tag, is_certain)) = detect(text) else { return (known, false) };
     let counts = count_common_words(text);
     let count = |wanted: &str| counts.iter().find(|(_, it)| *it == wanted).map(|(count, _)| *count);
@@ -101,7 +129,8 @@ pub fn after_message(known: Option<String>, text: &str) -> (Option<String>, bool
         let has_lead = |own| count(tag) >= Some(own + COMMON_WORDS_MIN);
         known != tag && (is_certain || count(known).is_some_and(has_lead))
     };
-    let kept = known.filter(|known| !is_replaced(primary(known)));
+    let kept = known.filter(|known| !is_replaced(detected_as(known)));
+    let kept = kept.or_else(|| declared.filter(|it| tag == "id" && detected_as(it) == tag));
     (kept.or_else(|| Some(tag.to_owned())), is_certain)
 }
 
@@ -188,7 +217,7 @@ mod tests {
             ("de-CH", "wo ist mein velo", "de-CH"),
             ("pl", "i to tyle", "pl"),
         ] {
-            let (language, _) = super::after_message(Some(known.into()), text);
+            let (language, _) = super::after_message(Some(known.into()), None, text);
             assert_eq!(language.unwrap(), expected, "{text}");
         }
     }

@@ -38,8 +38,12 @@ impl<'a> Customer<'a> {
     }
 
     pub(super) async fn call(site: &'a Site, number: u32) -> Self {
+        Self::call_with(site, number, "automatic assistant").await
+    }
+
+    pub(super) async fn call_with(site: &'a Site, number: u32, welcome: &str) -> Self {
         let mut caller = Self { url: Some("bot".into()), ..Self::chat(site, number) };
-        assert!(caller.post(&[]).await.contains("automatic assistant"));
+        assert!(caller.post(&[]).await.contains(welcome));
         caller
     }
 

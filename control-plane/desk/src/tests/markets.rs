@@ -133,3 +133,41 @@ async fn france_bars_holidays_and_a_fifth_call_in_30_days(site: Site) {
         assert_eq!(called.len(), calls, "{day}");
     }
 }
+
+#[tokio::test]
+async fn asian_markets_need_consent_and_keep_their_hours() {
+    let site = Site::start(false).await;
+    let [id, jp, my, sa, th, vn] = [
+        "+62215550123",
+        "+81312345678",
+        "+60323856789",
+        "+966112345678",
+        "+6621234567",
+        "+842438251234",
+    ];
+    for market in ["ID", "JP", "MY", "SA", "TH", "VN"] {
+        site.put(&format!("market/{market}"), preset(market), None).await.ok();
+    }
+    let all = [id, jp, my, sa, th, vn];
+    let leads =
+        |consent| format!("phone,consent\n{}", all.map(|it| format!("{it},{consent}\n")).concat());
+    site.campaign("a", "hours = '0-24'\nattempts = 20\nattempts_per_day = 10", &leads("yes")).await;
+    for (time, barred) in [
+        // At 07:30 in Hanoi.
+        ("08-16T00:30", &[id, vn][..]),
+        ("08-16T03:00", &[]),
+        // Vietnam allows one call a day.
+        ("08-16T05:00", &[vn]),
+        // Indonesia's Independence Day.
+        ("08-17T05:00", &[id]),
+        // At 21:30 in Tokyo.
+        ("08-18T12:30", &[id, jp, vn]),
+    ] {
+        site.sql("UPDATE lead SET due_at = 0").await;
+        let called = site.ring("a", at(&format!("2027-{time}Z")), Outcome::Busy).await;
+        let left_out = all.into_iter().filter(|number| !called.iter().any(|it| it == number));
+        assert_eq!(Vec::from_iter(left_out), barred, "{time}");
+    }
+    site.campaign("b", "hours = '0-24'", &leads("")).await;
+    assert_eq!(site.ring("b", at("2027-08-20T03:00Z"), Outcome::Busy).await, [jp]);
+}

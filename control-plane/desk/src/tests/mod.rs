@@ -100,6 +100,7 @@ mod saved_reports;
 mod search;
 mod sentiment;
 mod site;
+mod south_east_asia;
 mod speech;
 mod statements;
 mod status;

@@ -190,7 +190,7 @@ async fn every_pack_can_be_stored_and_a_wrong_one_names_its_key(site: Site) {
         site.put(&format!("{}/{}", it.kind.0, it.name), it.text, None).await.ok();
         markets += usize::from(it.text.contains("needs_legal_review = true"));
     }
-    assert_eq!(markets, 12);
+    assert_eq!(markets, 18);
     for (document, text, part) in [
         ("pack/English", "", "language tag"),
         ("pack/en", "triggers = ['?']", "triggers[0]"),

@@ -101,9 +101,10 @@ test("a language whose download fails or hangs gives way to English", async (con
 test("each language but English has files of its own, which the pages do not include", () => {
   const read = (file: string) => readFileSync(`${WEB}/dist/${file}`, "utf8");
   const codes = Object.keys(LANGUAGES).filter((code) => code !== "en");
-  const files = codes.flatMap((code) => ["", "-admin", "-chat"].map((part) => `${code}${part}.js`));
+  const files = codes.flatMap((code) => [`${code}.js`, `${code}-admin.js`]);
+  files.push(...TRANSLATED.map((code) => `${code}-chat.js`));
   assert.deepEqual(readdirSync(`${WEB}/dist/catalogues`).sort(), files.sort());
-  assert.deepEqual(TRANSLATED, codes.sort());
+  for (const code of codes) assert.ok(TRANSLATED.includes(code), `the widget lacks ${code}`);
   for (const [file, text] of Object.entries({
     "es.js": "Nota interna",
     "es-admin.js": "0 lo desactiva",

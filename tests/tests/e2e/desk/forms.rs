@@ -180,7 +180,11 @@ async fn track_an_order(page: &Page) -> Result<()> {
 
 async fn build_a_flow(page: &Page, api: &Api) -> Result<()> {
     let preset = tests::root().join("control-plane/desk/presets/flows/order-tracking.toml");
-    let flow = &read_values(api, &std::fs::read_to_string(preset)?).await?;
+    let preset = std::fs::read_to_string(preset)?;
+    // `copy` types two languages.
+    let others = [".id =", ".ms =", ".th =", ".vi =", ".zh ="];
+    let lines = preset.lines().filter(|line| !others.iter().any(|key| line.contains(key)));
+    let flow = &read_values(api, &Vec::from_iter(lines).join("\n")).await?;
     go(page, "/settings/flows").await?;
     press(page, "[href$=blank]").await?;
     write(page, "name", "tracking").await?;

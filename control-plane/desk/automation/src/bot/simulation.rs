@@ -173,7 +173,7 @@ impl Simulation {
         );
         if !self.is_language_certain {
             (self.language, self.is_language_certain) =
-                language::after_message(self.language.take(), &content.text);
+                language::after_message(self.language.take(), script.language, &content.text);
         }
         let guess = || bot.index.guess_language(&content.text).map(str::to_owned);
         self.language = script.language.map(str::to_owned).or(self.language.take()).or_else(guess);

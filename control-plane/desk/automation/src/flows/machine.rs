@@ -326,7 +326,8 @@ impl Machine {
             true => &joined,
             false => &content.text,
         };
-        let yes_or_no = env.read_yes_or_no(text);
+        // The Vietnamese "không" is both no and zero.
+        let yes_or_no = env.read_yes_or_no(&content.text).or_else(|| env.read_yes_or_no(text));
         match (yes_or_no, &self.memory.heard) {
             (Some(true), Some(code)) => return Answer::Chosen(code.as_str().into()),
             (Some(false), Some(_)) => return Answer::No,

@@ -65,10 +65,24 @@ fn words(language: Option<&str>) -> [&'static str; 2] {
             "このアドレスは当社ウェブサイトのチャットで入力されました。このメールにそのまま返信できます。\
              お心当たりがない場合は破棄してください。",
         ],
+        "ms" => [
+            "Balasan kami untuk sembang anda",
+            "Alamat ini diberikan dalam sembang di laman web kami. Anda boleh membalas e-mel ini. \
+             Jika anda tidak menghubungi kami, sila abaikannya.",
+        ],
         "pt" => [
             "Nossa resposta ao seu chat",
             "Este endereço foi informado no chat do nosso site. Você pode responder a este e-mail. \
              Se você não nos escreveu, ignore-o.",
+        ],
+        "th" => [
+            "คำตอบสำหรับแชทของคุณ",
+            "มีผู้ระบุอีเมลนี้ไว้ในแชทบนเว็บไซต์ของเรา คุณตอบกลับอีเมลฉบับนี้ได้ หากคุณไม่ได้ติดต่อเรา โปรดละเว้นอีเมลนี้",
+        ],
+        "vi" => [
+            "Trả lời cuộc trò chuyện của bạn",
+            "Địa chỉ này đã được cung cấp trong cuộc trò chuyện trên trang web của chúng tôi. \
+             Bạn có thể trả lời email này. Nếu bạn không liên hệ với chúng tôi, vui lòng bỏ qua.",
         ],
         "zh" => [
             "我们对您在线咨询的回复",

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::requests::PersonRequest;
 use super::{LocalePack, Packs};
 use crate::phrases::{Phrase, Token, replace, tokens};
 use crate::words::excerpt;
@@ -39,6 +40,8 @@ pub struct Commands {
     pub first: Option<Command>,
     /// It has a goodbye of one word. A longer one, such as "that's all", may also answer a question.
     pub has_plain_goodbye: bool,
+    /// It is little more than a word such as "staff", which may also answer a question.
+    pub names_staff: bool,
 }
 
 impl Commands {
@@ -102,23 +105,35 @@ impl CommandIndex {
         index
     }
 
-    /// Returns the commands at the start, and the number of tokens of each.
-    fn find<'a>(&'a self, tokens: &'a [Token]) -> impl Iterator<Item = (Command, usize)> + 'a {
+    /// Returns the commands at the start.
+    fn find<'a>(&'a self, tokens: &'a [Token]) -> impl Iterator<Item = &'a (Command, Phrase)> {
         let forms = tokens.first().into_iter().flat_map(Token::forms);
         let phrases = forms.filter_map(|form| self.0.get(form)).flatten();
-        phrases.filter(|(_, it)| it.begins(tokens)).map(|(command, it)| (*command, it.word_count()))
+        phrases.filter(|(_, it)| it.begins(tokens))
     }
 }
 
 impl Packs {
-    fn read_command(&self, tokens: &[Token]) -> Option<(Command, usize)> {
-        self.commands.find(tokens).min_by_key(|(command, count)| (Reverse(*count), *command))
+    /// Returns the longest command at the start, and its number of tokens. Without its diacritics, "dung" may be the
+    /// Vietnamese "right" or "don't". So the exact spelling wins, and a doubt is no yes.
+    fn read_command(&self, text: &str, tokens: &[Token]) -> Option<(Command, usize)> {
+        let is_spelled = |phrase: &Phrase| {
+            let last = tokens.get(phrase.word_count() - 1);
+            let bytes =
+                tokens.first().zip(last).map(|(first, last)| first.bytes.start..last.bytes.end);
+            bytes.is_some_and(|bytes| text[bytes].to_lowercase() == phrase.text.to_lowercase())
+        };
+        let best = self.commands.find(tokens).min_by_key(|(command, phrase)| {
+            let differs = !is_spelled(phrase);
+            (Reverse(phrase.word_count()), differs, differs && *command == Command::Yes, *command)
+        });
+        best.map(|(command, phrase)| (*command, phrase.word_count()))
     }
 
-    fn read_whole(&self, mut rest: &[Token]) -> Option<BTreeSet<Command>> {
+    fn read_whole(&self, text: &str, mut rest: &[Token]) -> Option<BTreeSet<Command>> {
         let mut found = BTreeSet::new();
         while !rest.is_empty() {
-            let (command, count) = self.read_command(rest)?;
+            let (command, count) = self.read_command(text, rest)?;
             found.insert(command);
             rest = rest.get(count..)?;
         }
@@ -136,8 +151,9 @@ impl Packs {
         let is_closing = |rest: &str| {
             let all = tokens(rest);
             let line = tokens(rest.lines().next().unwrap_or_default());
-            let is_thanks = self.read_command(&line) == Some((Command::Thanks, line.len()));
-            let is_goodbye = self.read_command(&line).is_some_and(|(it, _)| it == Command::Goodbye);
+            let command = self.read_command(rest, &line);
+            let is_thanks = command == Some((Command::Thanks, line.len()));
+            let is_goodbye = command.is_some_and(|(it, _)| it == Command::Goodbye);
             (is_thanks || is_goodbye)
                 && all.len() <= CLOSING_WORDS_MAX
                 && !rest.contains(['?', '？', '؟'])
@@ -153,17 +169,20 @@ impl Packs {
         let found = (0..tokens.len())
             .filter_map(|at| tokens.get(at..))
             .flat_map(|it| self.commands.find(it));
-        let contained = found.filter(|(command, count)| {
-            matches!(command, Command::Person | Command::Unhelpful) && *count > 1
+        let contained = found.filter(|(command, phrase)| {
+            matches!(command, Command::Person | Command::Unhelpful) && phrase.word_count() > 1
         });
-        let first = self.read_command(&tokens).filter(|(_, count)| {
+        let first = self.read_command(&text, &tokens).filter(|(_, count)| {
             let rest = tokens.get(count - 1).and_then(|last| text.get(last.bytes.end..));
             rest.is_some_and(|rest| rest.starts_with([',', '.', '!', '，', '。', '、', '،']))
         });
-        let whole = (tokens.len() <= WHOLE_TOKENS_MAX).then(|| self.read_whole(&tokens));
+        let whole = (tokens.len() <= WHOLE_TOKENS_MAX).then(|| self.read_whole(&text, &tokens));
+        let request = self.request_words.find(&text, &tokens);
+        let person = (request == Some(PersonRequest::Stated)).then_some(Command::Person);
         Commands {
             whole: whole.flatten().unwrap_or_default(),
-            contained: contained.map(|(command, _)| command).collect(),
+            contained: contained.map(|(command, _)| *command).chain(person).collect(),
+            names_staff: request == Some(PersonRequest::Implied),
             first: first.map(|(command, _)| command),
             has_plain_goodbye: self.has_plain_goodbye(&tokens),
         }

@@ -10,6 +10,7 @@ use crate::phrases::{Phrase, Token, tokens};
 pub(crate) enum Role {
     Trigger,
     CodeTrigger,
+    Identity,
     Reference,
     Expiry,
     Link,
@@ -46,7 +47,9 @@ impl MaskingWords {
         let found = phrases.filter_map(|(phrase, role)| {
             let part = tokens.get(..phrase.word_count())?;
             let bytes = first.bytes.start..part.last()?.bytes.end;
+            let has_colon = || text[bytes.end..].trim_start_matches(' ').starts_with([':', '：']);
             let is_match = phrase.begins(part)
+                && (!phrase.text.ends_with(':') || has_colon())
                 && !text[bytes.clone()].contains(['.', ',', '?', '!', '。', '，']);
             is_match.then_some(Term { bytes, role: *role })
         });

@@ -3,6 +3,7 @@
 pub mod calling;
 pub mod commands;
 pub(crate) mod masking;
+mod requests;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
@@ -16,6 +17,7 @@ use serde::de::IgnoredAny;
 use self::calling::MarketRules;
 use self::commands::CommandIndex;
 use self::masking::{MaskingWords, Role};
+use self::requests::RequestWords;
 use crate::config::{parse_table, parse_toml, parse_with_defaults};
 use crate::documents::{Document, DocumentDeleted, DocumentKind, DocumentStored, Draft};
 use crate::error::{check_country, invalid};
@@ -37,10 +39,13 @@ macro_rules! built_in {
     };
 }
 
-const LOCALES: &[(&str, &str)] =
-    built_in!("packs": "ar", "de", "en", "es", "es-MX", "fr", "hi", "ja", "pt", "zh");
-const MARKETS: &[(&str, &str)] =
-    built_in!("markets": "AE", "AU", "BR", "CA", "DE", "ES", "FR", "GB", "IN", "MX", "SG", "US");
+const LOCALES: &[(&str, &str)] = built_in!(
+    "packs": "ar", "de", "en", "es", "es-MX", "fr", "hi", "id", "ja", "ms", "pt", "th", "vi", "zh"
+);
+const MARKETS: &[(&str, &str)] = built_in!(
+    "markets": "AE", "AU", "BR", "CA", "DE", "ES", "FR", "GB", "ID", "IN", "JP", "MX", "MY", "SA",
+    "SG", "TH", "US", "VN"
+);
 
 /// By name, the phrases of which the agent must use one.
 pub type Required = BTreeMap<String, Vec<Phrase>>;
@@ -53,6 +58,7 @@ pub struct LocalePack {
     empathy: BTreeMap<String, String>,
     triggers: Vec<Phrase>,
     code_triggers: Vec<Phrase>,
+    identity_words: Vec<Phrase>,
     reference_words: Vec<Phrase>,
     linking_words: Vec<Phrase>,
     change_words: Vec<Phrase>,
@@ -74,6 +80,10 @@ pub struct LocalePack {
     #[schemars(skip)]
     _negations: IgnoredAny,
     person_phrases: Vec<Phrase>,
+    request_words: Vec<Phrase>,
+    staff_words: Vec<Phrase>,
+    filler_words: Vec<Phrase>,
+    request_exceptions: Vec<Phrase>,
     cancel_phrases: Vec<Phrase>,
     repeat_phrases: Vec<Phrase>,
     goodbye_phrases: Vec<Phrase>,
@@ -157,6 +167,7 @@ pub struct Packs {
     pub markets: BTreeMap<String, MarketPack>,
     pub(crate) masking_words: MaskingWords,
     commands: CommandIndex,
+    request_words: RequestWords,
     /// From the workspace's settings. It is here because all that masks text has the packs.
     pub(crate) masks_ibans: bool,
     fingerprint: String,
@@ -167,6 +178,7 @@ fn index_masking_words(locales: &BTreeMap<String, LocalePack>) -> MaskingWords {
     for pack in locales.values() {
         words.add(&pack.triggers, Role::Trigger);
         words.add(&pack.code_triggers, Role::CodeTrigger);
+        words.add(&pack.identity_words, Role::Identity);
         words.add(&pack.reference_words, Role::Reference);
         words.add(&pack.linking_words, Role::Link);
         words.add(&pack.change_words, Role::Change);
@@ -210,6 +222,7 @@ impl Packs {
         Ok(Self {
             masking_words: index_masking_words(&parsed),
             commands: CommandIndex::new(parsed.values()),
+            request_words: RequestWords::new(parsed.values()),
             masks_ibans: false,
             locales: parsed,
             markets: markets.iter().map(market).collect::<Result<_>>()?,

@@ -8,11 +8,10 @@ const SEPARATORS_MAX: usize = 3;
 /// A longer number is read in parts, which overlap by the groups of one card number.
 const GROUPS_MAX: usize = 256;
 pub(super) const CARD_GROUPS_MAX: usize = 5;
-const CURRENCY_SIGNS: &str = "$€£¥￥₹%元円";
-const CURRENCIES: [&str; 22] = [
-    "aed", "aud", "brl", "cad", "chf", "cny", "dollar", "dollars", "dólares", "eur", "euro",
-    "euros", "gbp", "inr", "jpy", "mxn", "pesos", "pounds", "reais", "rs", "rupees", "usd",
-];
+const CURRENCY_SIGNS: &str = "$€£¥￥₹฿₫%元円";
+/// Currencies, and the capacity of a battery, which is a "pin" in Vietnamese.
+const UNITS: &str = "aed aud baht brl cad chf cny dollar dollars dólares đ eur euro euros gbp idr inr jpy mah \
+    mxn myr pesos pounds rb reais ribu ringgit rm rp rs rupees rupiah thb usd vnd vnđ";
 
 pub(super) struct Group {
     pub(super) bytes: Range<usize>,
@@ -90,6 +89,11 @@ pub(super) fn numbers(
     })
 }
 
+pub(super) fn is_unit(word: &str) -> bool {
+    let word = word.to_lowercase();
+    UNITS.split(' ').any(|unit| unit == word)
+}
+
 /// Returns whether a currency or a percent sign stands beside these bytes.
 pub(super) fn is_amount(text: &str, bytes: &Range<usize>) -> bool {
     let before = text[text.floor_char_boundary(bytes.start.saturating_sub(12))..bytes.start]
@@ -101,5 +105,6 @@ pub(super) fn is_amount(text: &str, bytes: &Range<usize>) -> bool {
     let words = [before.rsplit(is_break).next(), after.split(is_break).next()];
     before.ends_with(is_sign)
         || after.starts_with(is_sign)
-        || words.into_iter().flatten().any(|word| CURRENCIES.contains(&&*word.to_lowercase()))
+        || after.starts_with("บาท")
+        || words.into_iter().flatten().any(is_unit)
 }

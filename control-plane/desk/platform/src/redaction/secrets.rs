@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::addresses::{is_host, split};
 use super::context::{Context, SENTENCE_ENDS};
-use super::numbers::{is_amount, is_digit, numbers};
+use super::numbers::{is_amount, is_digit, is_unit, numbers};
 use crate::packs::masking::{Role, Term};
 use crate::words::is_unspaced;
 
@@ -15,6 +15,8 @@ const WORDS_MAX: usize = 8;
 const NEAR_WORDS_MAX: usize = 4;
 const CODE_DIGITS: std::ops::RangeInclusive<usize> = 4..=8;
 const GROUP_DIGITS_MAX: usize = 5;
+/// From Vietnam's and Malaysia's to Indonesia's.
+const IDENTITY_DIGITS: std::ops::RangeInclusive<usize> = 12..=16;
 const COMMAS: [char; 5] = [',', ';', '，', '、', '،'];
 const COLONS: [char; 3] = [':', '：', '='];
 
@@ -42,7 +44,7 @@ enum Shape {
     Plain,
     /// `12.03.1987` or `#48213`
     Formatted,
-    /// `INV-2291`, `2nd` or `photo1.png`
+    /// `INV-2291`, `2nd`, `Rp50.000` or `photo1.png`
     Name,
     /// `SunShine`
     MixedCase,
@@ -57,7 +59,7 @@ enum Shape {
 }
 
 fn is_break(c: char) -> bool {
-    c.is_whitespace() || is_unspaced(c) || "，。：、！？（）「」".contains(c)
+    c.is_whitespace() || (is_unspaced(c) && !is_digit(c)) || "，。：、！？（）「」".contains(c)
 }
 
 fn is_symbol(c: char) -> bool {
@@ -71,6 +73,7 @@ fn classify_word(core: &str) -> Shape {
     let is_count = (1..=2).contains(&(core.len() - unit.len()))
         && (unit.len() <= 2 || unit.starts_with('-'))
         && !unit.contains(char::is_numeric);
+    let has_unit = is_unit(core.trim_matches(|c: char| c.is_numeric() || ".,".contains(c)));
     if core.chars().count() < 3 {
         Shape::Ordinary
     } else if core.contains(is_symbol) && !is_host(core) {
@@ -78,7 +81,8 @@ fn classify_word(core: &str) -> Shape {
     } else if !has_digit {
         let has_inner_capital = has_lowercase && core.chars().skip(1).any(char::is_uppercase);
         if has_inner_capital { Shape::MixedCase } else { Shape::Plain }
-    } else if is_count || is_host(core) || (!has_lowercase && core.contains(['-', '/'])) {
+    } else if is_count || has_unit || is_host(core) || (!has_lowercase && core.contains(['-', '/']))
+    {
         Shape::Name
     } else if has_lowercase {
         Shape::Password
@@ -247,10 +251,17 @@ fn find_before(context: &Context<'_>, trigger: &Term) -> Option<Range<usize>> {
     let text = context.text;
     let end = trigger.bytes.start;
     let start = text.floor_char_boundary(end.saturating_sub(REACH_BYTES));
-    let link = context.terms_in(start..end).last().filter(|term| term.role == Role::Link)?;
+    // "Your" may be a linking word too, and may follow the trigger, as in "482913 adalah kode verifikasi Anda".
+    let is_link = |term: &&Term| term.role == Role::Link;
+    let links = context.terms_in(start..end).iter().rev().take_while(is_link).take(3);
+    let link = links.reduce(|later, link| {
+        if context.has_words(link.bytes.end..later.bytes.start) { later } else { link }
+    })?;
+    let next = context.terms_in(trigger.bytes.end..text.len()).first().filter(is_link);
+    let has_owner = next.is_some_and(|it| !context.has_words(trigger.bytes.end..it.bytes.start));
     let between = &text[link.bytes.end..end];
     let word = split(text, start..link.bytes.start, is_break).last()?;
-    let is_one_clause = (1..=2).contains(&between.split_whitespace().count())
+    let is_one_clause = (usize::from(!has_owner)..=2).contains(&between.split_whitespace().count())
         && !text[word.start..end].contains(SENTENCE_ENDS)
         && !text[word.start..end].contains(COMMAS);
     let is_whole = !text[..word.start].trim_end_matches(' ').ends_with(is_digit);
@@ -273,6 +284,19 @@ pub(super) fn find(context: &Context<'_>, trigger: &Term) -> Option<Range<usize>
         return (!value.is_empty()).then_some(end + 1..end + 1 + value.len());
     }
     scan(context, end, trigger.role, None).or_else(|| find_before(context, trigger))
+}
+
+/// Finds the number in "NIK: 3171 2345 6789 0001".
+pub(super) fn find_identity_number(context: &Context<'_>, name: &Term) -> Option<Range<usize>> {
+    let start = name.bytes.end;
+    let number = numbers(context.text, start..start + REACH_BYTES, |c| " -.".contains(c)).next()?;
+    let mut groups = number.groups.iter();
+    let last = groups.find(|group| group.digits.end >= *IDENTITY_DIGITS.start())?;
+    let last = groups.rfind(|group| IDENTITY_DIGITS.contains(&group.digits.end)).unwrap_or(last);
+    let gap = start..number.bytes.start;
+    let is_named = context.only_links(gap.clone()) && !context.text[gap].contains(['+', ',']);
+    (is_named && IDENTITY_DIGITS.contains(&last.digits.end))
+        .then_some(number.bytes.start..last.bytes.end)
 }
 
 pub(super) fn is_short(text: &str) -> bool {

@@ -37,22 +37,30 @@ pub struct Features {
 /// What was not transcribed may have been a card number, so the digits around it are masked.
 pub static UNKNOWN: Features = Features { digits: CARD_DIGITS_MIN, words: 0, trigger: None };
 
-/// Returns the digits of each token. A number word counts beside another number, or if little else is said.
-fn count_digits(tokens: &[Token], packs: &Packs, language: &str) -> Vec<usize> {
+/// Returns the bytes and the digits of each word. A number word counts beside another number, or if little else is
+/// said. In Thai it has several tokens.
+fn count_digits(mut rest: &[Token], packs: &Packs, language: &str) -> Vec<(Range<usize>, usize)> {
     let locale = packs.locale(language);
-    let numerals = |token: &Token| token.folded.chars().filter_map(digit).count();
-    let count = |token: &Token| match numerals(token) {
-        0 if locale.all(|pack| &pack.two_digit_words).any(|word| word.is(token)) => 2,
-        0 => locale.all(|pack| &pack.digit_words).any(|word| word.is(token)).into(),
-        numerals => numerals,
+    let mut words = Vec::new();
+    while let Some(first) = rest.first() {
+        let numerals = first.folded.chars().filter_map(digit).count();
+        let two = locale.all(|pack| &pack.two_digit_words).map(|word| (word, 2));
+        let mut all = two.chain(locale.all(|pack| &pack.digit_words).map(|word| (word, 1)));
+        let found =
+            all.find(|(word, _)| word.is(first) || (word.word_count() > 1 && word.begins(rest)));
+        let (length, count) =
+            found.map_or((1, numerals), |(word, count)| (word.word_count(), count));
+        let end = rest.get(length - 1).map_or(first.bytes.end, |last| last.bytes.end);
+        words.push((first.bytes.start..end, count, numerals > 0));
+        rest = rest.get(length..).unwrap_or_default();
+    }
+    let is_number = |at: usize| words.get(at).is_some_and(|(_, count, _)| *count > 0);
+    let keep = |(at, (bytes, count, has_numerals)): (usize, &(Range<usize>, usize, bool))| {
+        let is_certain = *has_numerals || words.len() <= FILLER_WORDS_MAX;
+        let is_kept = is_certain || is_number(at.wrapping_sub(1)) || is_number(at + 1);
+        (bytes.clone(), if is_kept { *count } else { 0 })
     };
-    let counts = Vec::from_iter(tokens.iter().map(count));
-    let is_number = |at: usize| counts.get(at).is_some_and(|count| *count > 0);
-    let keep = |(at, (token, count)): (usize, (&Token, &usize))| {
-        let is_certain = numerals(token) > 0 || tokens.len() <= FILLER_WORDS_MAX;
-        if is_certain || is_number(at.wrapping_sub(1)) || is_number(at + 1) { *count } else { 0 }
-    };
-    tokens.iter().zip(&counts).enumerate().map(keep).collect()
+    words.iter().enumerate().map(keep).collect()
 }
 
 /// Among mostly digits, other words count as misheard ones. A lead-in of several words does not.
@@ -67,15 +75,16 @@ fn sum_digits(counts: &[usize]) -> usize {
 /// Returns the features of a text, and the text without what follows a trigger and without digits before it.
 pub fn read(text: &str, packs: &Packs, language: &str) -> (Features, String) {
     let tokens = tokens(text);
-    let counts = count_digits(&tokens, packs, language);
+    let (words, counts): (Vec<_>, Vec<_>) =
+        count_digits(&tokens, packs, language).into_iter().unzip();
     let found =
         packs.triggers().filter_map(|phrase| Some((phrase.locate(&tokens).next()?.end, phrase)));
     let first = found.min_by_key(|(end, _)| *end);
     let trigger = first.map(|(_, phrase)| phrase.text.clone());
     let features = Features { digits: sum_digits(&counts), words: tokens.len(), trigger };
     let Some((end, _)) = first else { return (features, text.to_owned()) };
-    let numbers = tokens.iter().zip(counts).filter(|(_, count)| *count > 0);
-    let mut places = Vec::from_iter(numbers.map(|(token, _)| (token.bytes.clone(), MASK)));
+    let numbers = words.into_iter().zip(counts).filter(|(_, count)| *count > 0);
+    let mut places = Vec::from_iter(numbers.map(|(bytes, _)| (bytes, MASK)));
     let rest = format!(" {MASK}");
     let goes_on = tokens.last().is_some_and(|last| last.bytes.end > end);
     places.extend(goes_on.then_some((end..text.len(), rest.as_str())));

@@ -3,6 +3,7 @@
 use super::context::Context;
 use super::{card_details, cards, secrets};
 use crate::packs::Packs;
+use crate::packs::masking::Role;
 
 pub fn mask_cards(text: &str) -> String {
     let context = Context::without_words(text);
@@ -25,6 +26,8 @@ pub fn mask(text: &str, packs: &Packs) -> String {
     }
     let mut places = card_details::add(&context, cards);
     places.extend(triggers.into_iter().filter_map(|trigger| secrets::find(&context, trigger)));
+    let names = context.terms.iter().filter(|term| term.role == Role::Identity);
+    places.extend(names.filter_map(|name| secrets::find_identity_number(&context, name)));
     if packs.masks_ibans {
         places.extend(
             context.ibans.iter().filter(|it| context.address_around(it).is_none()).cloned(),

@@ -194,6 +194,7 @@ fn codes_are_masked_after_their_triggers() {
         "सत्यापन कोड «482913» है",
         "認証コードは«482913»です",
         "动态码«482913»",
+        "รหัสยืนยัน«๔๘๒๙๑๓»",
         "OTP: not received",
         "No OTP for order 482913",
         "Send the OTP to 98765 43210",

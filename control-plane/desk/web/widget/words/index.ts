@@ -2,7 +2,7 @@
 import { download } from "../../src/platform/language/download";
 import { words as english, launcher } from "./en";
 
-export const TRANSLATED = ["ar", "de", "es", "fr", "id", "ja", "pt", "zh"];
+export const TRANSLATED = ["ar", "de", "es", "fr", "id", "ja", "ms", "pt", "th", "vi", "zh"];
 const DOWNLOAD_TIMEOUT_MS = 5000;
 
 /** English, until `loadWords` replaces them. */

@@ -22,6 +22,7 @@ impl Decision<'_> {
         let is_data = self.input.fit.is_some() && self.text().contains(char::is_numeric);
         let has_word = || self.bot.settings.agent_words.iter().any(|it| has_phrase(&tokens, it));
         self.said.contains(Command::Person)
+            || (self.said.names_staff && self.input.fit != Some(Fit::Text))
             || (!is_data && said.len() <= REQUEST_WORDS_MAX && has_word())
             || (self.input.is_keyed && (self.text() == "0" || self.input.fit.is_none()))
     }

@@ -7,7 +7,7 @@ use super::{forward, part};
 use crate::email::addresses::header;
 
 /// What programs put before the subject of an out-of-office reply.
-const REPLY_PREFIXES: [&str; 19] = [
+const REPLY_PREFIXES: [&str; 23] = [
     "automatic reply",
     "auto reply",
     "auto-reply",
@@ -27,6 +27,10 @@ const REPLY_PREFIXES: [&str; 19] = [
     "自动回复",
     "自動回覆",
     "自動応答",
+    "balasan otomatis",
+    "balasan automatik",
+    "trả lời tự động",
+    "การตอบกลับอัตโนมัติ",
 ];
 /// People write these too, so they count only in an answer that a program has marked.
 const ABSENCE_PHRASES: [&str; 7] = [

@@ -304,10 +304,11 @@ impl Conversation {
         let Incoming { sender, subject, reply_context, language, .. } = incoming;
         let content = &message.content;
         if !self.details.is_language_certain {
-            let known =
-                self.row.language.take().or(language.as_deref().and_then(language::read_tag));
-            (self.row.language, self.details.is_language_certain) =
-                language::after_message(known, &content.text);
+            (self.row.language, self.details.is_language_certain) = language::after_message(
+                self.row.language.take(),
+                language.as_deref(),
+                &content.text,
+            );
         }
         if self.details.subject.is_empty() {
             self.details.subject = subject::shorten(&subject);

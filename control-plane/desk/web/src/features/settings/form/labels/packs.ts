@@ -23,6 +23,7 @@ export const PACKS: Specs = {
   vocabulary: { label: "Vocabulary", key: "Word", item: "Mistaken for" },
   triggers: "Mask what follows",
   code_triggers: "Mask a code that follows",
+  identity_words: "Mask an identity number that follows",
   reference_words: "Words that name a harmless value",
   linking_words: "Words that link a value",
   change_words: "Words for a change",
