@@ -781,9 +781,8 @@ export const catalogue: typeof es = {
   "SMS through Twilio": "通过 Twilio 收发短信",
   Satisfaction: "满意度",
   "Save a test conversation, and the bot must repeat it.":
-    "保存一段测试对话，机器人之后必须能重现它。",
-  "Save and check": "保存并检查",
     "保存一段测试会话，机器人之后必须能重现它。",
+  "Save and check": "保存并检查",
   "Save as a draft": "保存为草稿",
   "Save as a test": "保存为测试",
   "Save my version": "保存我的版本",
