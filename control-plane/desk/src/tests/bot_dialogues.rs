@@ -599,3 +599,38 @@ async fn an_untranslated_article_is_translated_or_else_sent_as_it_is() {
         assert_eq!(answer.contains("机器翻译"), number == 1, "{answer}");
     }
 }
+
+#[tokio::test]
+async fn a_greeting_gets_a_greeting_in_its_language_and_a_question_after_it_the_answer() {
+    let site = sqlite().await;
+    install(&site).await;
+    site.article("warranty/zh", "保修期", "整机保修一年。", "public").await;
+    let mut number = 0;
+    for (texts, reply) in [
+        (&["Hiii there!", "good evening 👋"][..], "How can I help"),
+        (&["在吗", "亲，在吗？", "你好呀", "请问有人吗"], "有什么可以帮您"),
+        (&["halo", "Selamat pagi kak"], "Ada yang bisa saya bantu"),
+        (&["Selamat petang"], "pembantu automatik"),
+        (&["xin chào", "chao shop"], "Tôi có thể giúp gì"),
+        (&["สวัสดี", "สวัสดีครับ"], "มีอะไรให้ช่วย"),
+        (&["こんにちは"], "ご用件"),
+        (&["नमस्ते जी"], "क्या मदद"),
+        (&["السلام عليكم ورحمة الله"], "كيف يمكنني"),
+        (&["Bonjour madame"], "Comment puis-je"),
+        (&["Oi, bom dia"], "Como posso ajudar"),
+        (&["Buenas tardes"], "En qué puedo"),
+        (&["Guten Tag"], "Wie kann ich helfen"),
+        (&["Hello there, good morning team! Lost card"], "Block it"),
+        (&["亲，在吗？保修期多久", "在不在保修期"], "保修一年"),
+    ] {
+        for text in texts {
+            number += 1;
+            Customer::chat(&site, number).talk(&[[text, reply]]).await;
+        }
+    }
+    let lines =
+        [["你好", "可以帮您"], ["在吗", "可以帮您"], ["在吗", "人工"], ["客服在吗", "转接"]];
+    Customer::chat(&site, 99).talk(&lines).await;
+    let reply = Customer::chat(&site, 98).say("Hi-Fi").await;
+    assert!(!reply.contains("How can I help"), "{reply}");
+}

@@ -95,9 +95,11 @@ impl Situation {
                 line.content.text = new_text(&line.content.text);
             }
         }
-        if conversation.language.is_none() {
-            conversation.set_language(bot.index.guess_language(&message.content.text));
-        }
+        // A call keeps the language of its menu.
+        let is_first = earlier.is_empty() && conversation.kind != channel::CALL;
+        let known = conversation.language.as_deref();
+        let language = bot.guess_language(known, &message.content.text, is_first);
+        conversation.set_language(language.as_deref());
         let fit = match &conversation.details.asking {
             Some(run) => flows::fit(desk, db, run, message).await?,
             None => None,

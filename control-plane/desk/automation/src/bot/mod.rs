@@ -115,6 +115,14 @@ impl Bot {
         self.settings.uses_model(desk)
     }
 
+    /// Returns the language of a first message that only greets. Otherwise it guesses one if none is known.
+    fn guess_language(&self, known: Option<&str>, text: &str, is_first: bool) -> Option<String> {
+        let greeting = self.packs.read_greeting(text);
+        let greeting = greeting.filter(|it| it.rest.is_empty() && (is_first || known.is_none()));
+        let greeted = greeting.as_ref().and_then(|it| it.other_language(known));
+        greeted.or(known).or_else(|| self.index.guess_language(text)).map(str::to_owned)
+    }
+
     async fn search(&self, desk: &Desk, query: &str, is_call: bool) -> Result<Ranking> {
         let timeout = if is_call { CALL_TIMEOUT } else { search::QUERY_TIMEOUT };
         let matches =

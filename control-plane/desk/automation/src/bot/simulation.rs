@@ -175,8 +175,9 @@ impl Simulation {
             (self.language, self.is_language_certain) =
                 language::after_message(self.language.take(), script.language, &content.text);
         }
-        let guess = || bot.index.guess_language(&content.text).map(str::to_owned);
-        self.language = script.language.map(str::to_owned).or(self.language.take()).or_else(guess);
+        let guess =
+            bot.guess_language(self.language.as_deref(), &content.text, self.lines.is_empty());
+        self.language = script.language.map(str::to_owned).or(guess);
         let mut exchange = Exchange { desk, bot, script, state: self, steps: Vec::new() };
         if !exchange.state.is_handed_over {
             Box::pin(exchange.take_turn(content)).await?;

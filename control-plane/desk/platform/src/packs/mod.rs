@@ -2,6 +2,7 @@
 
 pub mod calling;
 pub mod commands;
+pub mod greetings;
 pub(crate) mod masking;
 mod requests;
 
@@ -92,6 +93,8 @@ pub struct LocalePack {
     no_words: Vec<Phrase>,
     more_words: Vec<Phrase>,
     thanks_phrases: Vec<Phrase>,
+    greeting_phrases: Vec<Phrase>,
+    salutation_words: Vec<Phrase>,
     backchannel_words: Vec<Phrase>,
     /// From zero to nine.
     pub digit_names: Vec<Phrase>,

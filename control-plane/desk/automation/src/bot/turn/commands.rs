@@ -202,8 +202,14 @@ impl Decision<'_> {
         let said = tokens(&self.query());
         let is_one_of = |phrases: &[String]| phrases.iter().any(|it| is_phrase(&said, it));
         let last = self.last_replies().pop().unwrap_or_default().text;
-        if is_one_of(&settings.greeting_words) {
-            let is_repeated = last == self.phrase(&settings.welcome);
+        let query = self.query();
+        let only_greets = self.bot.packs.read_greeting(&query).is_some_and(|it| it.rest.is_empty());
+        if only_greets || is_one_of(&settings.greeting_words) {
+            // Customers often greet twice, as with 你好 and 在吗. A program would go on for ever.
+            let welcome = self.phrase(&settings.welcome);
+            let replies = self.input.earlier.iter().rev().filter(|line| !line.is_customer);
+            let welcomes = replies.take_while(|line| line.content.text == welcome).count();
+            let is_repeated = welcomes > usize::from(!self.input.is_call);
             return Some(if is_repeated { self.miss() } else { self.welcome() });
         }
         let is_acceptance = self.expected == Expects::Feedback && self.said.is_backchannel();

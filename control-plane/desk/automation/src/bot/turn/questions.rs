@@ -24,6 +24,7 @@ impl<'a> Decision<'a> {
             return Ok(self.start(flow, [].into()));
         }
         let settings = &self.bot.settings;
+        let query = self.bot.packs.read_greeting(&query).map_or(&*query, |it| it.rest).to_owned();
         let mut ranking =
             self.evidence.ranking.as_ref().ok_or_else(|| Need::Search(query.clone()))?;
         let is_command = |command: &Command| {

@@ -86,7 +86,10 @@ export const LAYOUTS: Record<string, Layout> = {
     ["Agents", "greetings required forbidden"],
     ["Transcripts", "vocabulary triggers"],
     ["Bot", "person_phrases cancel_phrases repeat_phrases goodbye_phrases unhelpful_phrases"],
-    ["Words", "yes_words no_words more_words thanks_phrases backchannel_words digit_names"],
+    [
+      "Words",
+      "yes_words no_words more_words greeting_phrases salutation_words thanks_phrases backchannel_words digit_names",
+    ],
   ],
   market: [["General", "needs_legal_review recording_notice required retention calling"]],
 };

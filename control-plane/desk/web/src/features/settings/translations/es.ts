@@ -299,6 +299,7 @@ export const catalogue = {
   Covered: "Cobertura",
   "Customers wait while no agent fits (seconds)":
     "Hay clientes en espera sin agente apto (segundos)",
+  "Customers' greetings": "Saludos de los clientes",
   Daily: "Cada día",
   "Data and actions": "Datos y acciones",
   "Data region": "Región de los datos",
@@ -1162,6 +1163,7 @@ export const catalogue = {
     "Si no hay ninguna, se usan las de las llamadas.",
   Word: "Palabra",
   Words: "Palabras",
+  "Words beside a greeting": "Palabras junto a un saludo",
   "Words for a change": "Palabras para un cambio",
   "Words for an expiry date": "Palabras para una fecha de caducidad",
   "Words for digits": "Palabras para dígitos",

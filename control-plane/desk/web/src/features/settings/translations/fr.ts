@@ -302,6 +302,7 @@ export const catalogue: typeof es = {
   Covered: "Couverture",
   "Customers wait while no agent fits (seconds)":
     "Des clients attendent sans agent qui convienne (secondes)",
+  "Customers' greetings": "Salutations des clients",
   Daily: "Chaque jour",
   "Data and actions": "Données et actions",
   "Data region": "Région des données",
@@ -1173,6 +1174,7 @@ export const catalogue: typeof es = {
     "À défaut, celles des appels s’appliquent.",
   Word: "Mot",
   Words: "Mots",
+  "Words beside a greeting": "Mots qui accompagnent une salutation",
   "Words for a change": "Mots pour un changement",
   "Words for an expiry date": "Mots pour une date d’expiration",
   "Words for digits": "Mots pour les chiffres",

@@ -297,6 +297,7 @@ export const catalogue: typeof es = {
   Covered: "Terpenuhi",
   "Customers wait while no agent fits (seconds)":
     "Pelanggan menunggu tanpa agen yang cocok (detik)",
+  "Customers' greetings": "Salam pelanggan",
   Daily: "Harian",
   "Data and actions": "Data dan tindakan",
   "Data region": "Wilayah data",
@@ -1153,6 +1154,7 @@ export const catalogue: typeof es = {
     "Jika kosong, percakapan memakai disposisi panggilan.",
   Word: "Kata",
   Words: "Kata-kata",
+  "Words beside a greeting": "Kata yang menyertai salam",
   "Words for a change": "Kata untuk perubahan",
   "Words for an expiry date": "Kata untuk tanggal kedaluwarsa",
   "Words for digits": "Kata untuk angka",

@@ -302,6 +302,7 @@ export const catalogue: typeof es = {
   Covered: "Cobertura",
   "Customers wait while no agent fits (seconds)":
     "Clientes aguardam sem agente compatível (segundos)",
+  "Customers' greetings": "Saudações dos clientes",
   Daily: "Diariamente",
   "Data and actions": "Dados e ações",
   "Data region": "Região dos dados",
@@ -1162,6 +1163,7 @@ export const catalogue: typeof es = {
     "Se não houver nenhuma, valem as das chamadas.",
   Word: "Palavra",
   Words: "Palavras",
+  "Words beside a greeting": "Palavras junto a uma saudação",
   "Words for a change": "Palavras para uma alteração",
   "Words for an expiry date": "Palavras para data de validade",
   "Words for digits": "Palavras para dígitos",

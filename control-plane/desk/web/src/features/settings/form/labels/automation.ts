@@ -108,6 +108,8 @@ export const AUTOMATION: Specs = {
   yes_words: "Words for yes",
   no_words: "Words for no",
   more_words: "Requests to go on",
+  greeting_phrases: "Customers' greetings",
+  salutation_words: "Words beside a greeting",
   thanks_phrases: "Words of thanks",
   backchannel_words: "Filler words",
   digit_names: "Names of the digits, from zero",
