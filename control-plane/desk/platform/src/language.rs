@@ -134,6 +134,37 @@ pub fn after_message(
     (kept.or_else(|| Some(tag.to_owned())), is_certain)
 }
 
+/// Returns the language of a message that clearly has another than the known one. A name, an address or an
+/// "ok thanks" changes nothing.
+pub fn detect_change(known: &str, text: &str) -> Option<&'static str> {
+    let known = detected_as(known);
+    let (tag, is_reliable) = detect(text).filter(|(tag, _)| *tag != known)?;
+    let sample = crate::words::excerpt(text, SAMPLE_CHARS_MAX);
+    let is_unspaced = |c: char| crate::words::is_unspaced(c) || ('가'..='힣').contains(&c);
+    let letters = sample.chars().filter(|c| is_unspaced(*c)).count();
+    let words = sample.split(' ').filter(|it| it.contains(char::is_alphabetic)).count();
+    let is_question = sample.contains(['?', '？', '؟']);
+    let least = match sample.contains(char::is_numeric) {
+        _ if is_question => 2,
+        true => 12,
+        false => 4,
+    };
+    let counts = count_common_words(text);
+    let common = |wanted| counts.iter().find(|(_, it)| *it == wanted).map_or(0, |it| it.0);
+    let is_clear = match tag {
+        // Japanese can do without kana for a few words.
+        "zh" if known == "ja" => letters >= 12,
+        "zh" | "ja" | "ko" | "th" => letters >= least + least / 4,
+        _ if whatlang::detect_script(&sample) != Some(Script::Latin) => words >= least,
+        _ => {
+            let has_lead =
+                common(tag) > COMMON_WORDS_MIN && common(tag) >= common(known) + COMMON_WORDS_MIN;
+            has_lead || (is_reliable && words >= 8)
+        }
+    };
+    is_clear.then_some(tag)
+}
+
 /// `"Hello"`, or `{ en = "Hello", es = "Hola" }`.
 #[derive(Clone, Deserialize, JsonSchema)]
 #[serde(try_from = "WrittenText")]

@@ -634,3 +634,45 @@ async fn a_greeting_gets_a_greeting_in_its_language_and_a_question_after_it_the_
     let reply = Customer::chat(&site, 98).say("Hi-Fi").await;
     assert!(!reply.contains("How can I help"), "{reply}");
 }
+
+#[tokio::test]
+async fn a_conversation_follows_a_clear_change_of_language_and_nothing_less() {
+    let site = sqlite().await;
+    site.channel("chat", "", "").await;
+    let mut customer = Customer::chat(&site, 1);
+    for (text, language) in [
+        ("我的订单还没有到", "zh"),
+        ("ok thanks", "zh"),
+        ("iPhone 15 Pro Max Silicone Case", "zh"),
+        (
+            "好的\n\nOn Monday, Support wrote:\n> Where is the parcel that you have sent to us?",
+            "zh",
+        ),
+        ("Sorry, where is my parcel?", "en"),
+        ("王小明", "en"),
+        ("北京市朝阳区建国路88号", "en"),
+        ("محمد عبد الله", "en"),
+        ("أين طلبي؟", "ar"),
+        ("Hola, ¿dónde está mi pedido?", "es"),
+        ("ขอคืนเงินได้ไหมครับ", "th"),
+        ("返品したいです", "ja"),
+        ("注文番号確認", "ja"),
+        ("Saya mau tanya, pesanan saya belum sampai", "id"),
+        ("我想申请退款", "zh"),
+    ] {
+        customer.say(text).await;
+        let id = site.newest_conversation().await;
+        assert_eq!(site.conversation(&id).await["language"], language, "{text}");
+    }
+}
+
+#[tokio::test]
+async fn choosing_the_title_of_an_untranslated_article_keeps_the_language() {
+    let site = sqlite().await;
+    site.channel("chat", "", "bot = true").await;
+    let title = "How can I get the eSIM for my phone?";
+    site.article("hours/zh", "营业时间", "九点到五点。", "public").await;
+    site.article("esim/en", title, "Scan the code.", "public").await;
+    let lines = [["在吗", "自动助手"], ["eSIM", title], [title, "这对您有帮助吗"]];
+    Customer::chat(&site, 1).talk(&lines).await;
+}

@@ -171,10 +171,7 @@ impl Simulation {
             self.lines.len() < LINES_MAX,
             invalid("", "the test conversation is too long: begin a new one")
         );
-        if !self.is_language_certain {
-            (self.language, self.is_language_certain) =
-                language::after_message(self.language.take(), script.language, &content.text);
-        }
+        self.follow_language(script, &content.text);
         let guess =
             bot.guess_language(self.language.as_deref(), &content.text, self.lines.is_empty());
         self.language = script.language.map(str::to_owned).or(guess);
@@ -183,6 +180,20 @@ impl Simulation {
             Box::pin(exchange.take_turn(content)).await?;
         }
         Ok(exchange.steps)
+    }
+
+    /// Does what a conversation does with a customer's message.
+    fn follow_language(&mut self, script: &Script<'_>, text: &str) {
+        if self.lines.last().is_some_and(|it| it.content.choices.iter().any(|it| it == text)) {
+            return;
+        }
+        if !self.is_language_certain {
+            (self.language, self.is_language_certain) =
+                language::after_message(self.language.take(), script.language, text);
+        } else if self.run.is_none() && !self.is_call {
+            let changed = self.language.as_deref().and_then(|it| language::detect_change(it, text));
+            self.language = changed.map(str::to_owned).or(self.language.take());
+        }
     }
 
     pub async fn start_flow(

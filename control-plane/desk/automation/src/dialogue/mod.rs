@@ -11,6 +11,7 @@ use desk_platform::store::Db;
 use desk_platform::words::{digit, excerpt, is_phrase, tokens, words};
 use desk_records::conversations::lifecycle::outbound::send_automatic;
 use desk_records::conversations::message::headers::FROM_NAMES;
+pub use desk_records::conversations::message::new_text;
 use desk_records::conversations::message::{Content, Kind, Message, Source};
 use desk_records::conversations::{BOT, BotOutcome, Conversation};
 use serde::{Deserialize, Serialize};
@@ -207,26 +208,6 @@ pub(crate) fn read_choice(text: &str, labels: &[Vec<&str>]) -> Option<usize> {
         |label: &str| is_phrase(&said, label) && words(label, false) == words(line, false);
     let by_label = labels.iter().position(|labels| labels.iter().any(|label| is_said(label)));
     by_label.or_else(|| (0..labels.len()).find(|index| is_said(&(index + 1).to_string())))
-}
-
-/// Returns an e-mail's text without what it quotes and without its signature.
-pub fn new_text(text: &str) -> String {
-    let is_sender = |(name, value): (&str, &str)| {
-        let name = name.trim_matches(|c: char| c.is_whitespace() || c == '*').to_lowercase();
-        FROM_NAMES.contains(&name.as_str()) && value.contains('@')
-    };
-    let is_end = |line: &str| {
-        line.starts_with(['>', '_'])
-            || line.starts_with("--")
-            || line.starts_with("From:")
-            || line.split_once([':', '：']).is_some_and(is_sender)
-    };
-    let mut lines = Vec::from_iter(text.lines().take_while(|line| !is_end(line)));
-    let is_cut = lines.len() < text.lines().count();
-    while lines.pop_if(|line| line.trim().is_empty()).is_some() {}
-    // The line that introduces a quotation.
-    lines.pop_if(|line| is_cut && line.trim_end().ends_with([':', '：']));
-    lines.join("\n").trim().to_owned()
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ mod dispatch;
 mod echo;
 mod filed;
 pub(super) mod files;
+mod language;
 mod mail;
 mod opt_out;
 mod quotations;
@@ -23,7 +24,7 @@ use desk_platform::events::publish;
 use desk_platform::maintenance::restored_at;
 use desk_platform::packs::Packs;
 use desk_platform::store::{Db, args};
-use desk_platform::{Desk, Timestamp, language, now, telemetry};
+use desk_platform::{Desk, Timestamp, now, telemetry};
 
 use self::address_change::AddressChange;
 use self::dispatch::{dispatch, dispatch_event};
@@ -233,6 +234,8 @@ async fn add_from_customer(
         None => false,
     };
     let is_bulk = incoming.is_bulk || is_repeated;
+    let declared = incoming.language.as_deref();
+    Box::pin(conversation.follow_language(db, declared, &message.content.text)).await?;
     conversation.read_incoming(incoming, &message);
     let is_blocked =
         !Box::pin(dispatch(desk, db, channel, conversation, &mut message, is_bulk)).await?;
@@ -301,15 +304,8 @@ impl Conversation {
 
     /// Takes over what a message says about the conversation.
     fn read_incoming(&mut self, incoming: Incoming, message: &Message) {
-        let Incoming { sender, subject, reply_context, language, .. } = incoming;
+        let Incoming { sender, subject, reply_context, .. } = incoming;
         let content = &message.content;
-        if !self.details.is_language_certain {
-            (self.row.language, self.details.is_language_certain) = language::after_message(
-                self.row.language.take(),
-                language.as_deref(),
-                &content.text,
-            );
-        }
         if self.details.subject.is_empty() {
             self.details.subject = subject::shorten(&subject);
         }

@@ -178,6 +178,26 @@ pub struct Content {
     pub is_survey: bool,
 }
 
+/// Returns an e-mail's text without what it quotes and without its signature.
+pub fn new_text(text: &str) -> String {
+    let is_sender = |(name, value): (&str, &str)| {
+        let name = name.trim_matches(|c: char| c.is_whitespace() || c == '*').to_lowercase();
+        FROM_NAMES.contains(&name.as_str()) && value.contains('@')
+    };
+    let is_end = |line: &str| {
+        line.starts_with(['>', '_'])
+            || line.starts_with("--")
+            || line.starts_with("From:")
+            || line.split_once([':', '：']).is_some_and(is_sender)
+    };
+    let mut lines = Vec::from_iter(text.lines().take_while(|line| !is_end(line)));
+    let is_cut = lines.len() < text.lines().count();
+    while lines.pop_if(|line| line.trim().is_empty()).is_some() {}
+    // The line that introduces a quotation.
+    lines.pop_if(|line| is_cut && line.trim_end().ends_with([':', '：']));
+    lines.join("\n").trim().to_owned()
+}
+
 impl Content {
     /// Returns whether it has the secret link by which the customer rates, which staff must not use.
     pub fn has_rating_link(&self) -> bool {
