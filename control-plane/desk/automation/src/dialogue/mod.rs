@@ -10,7 +10,6 @@ use desk_platform::Desk;
 use desk_platform::store::Db;
 use desk_platform::words::{digit, excerpt, is_phrase, tokens, words};
 use desk_records::conversations::lifecycle::outbound::send_automatic;
-use desk_records::conversations::message::headers::FROM_NAMES;
 pub use desk_records::conversations::message::new_text;
 use desk_records::conversations::message::{Content, Kind, Message, Source};
 use desk_records::conversations::{BOT, BotOutcome, Conversation};

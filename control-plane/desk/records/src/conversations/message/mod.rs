@@ -182,7 +182,7 @@ pub struct Content {
 pub fn new_text(text: &str) -> String {
     let is_sender = |(name, value): (&str, &str)| {
         let name = name.trim_matches(|c: char| c.is_whitespace() || c == '*').to_lowercase();
-        FROM_NAMES.contains(&name.as_str()) && value.contains('@')
+        headers::FROM_NAMES.contains(&name.as_str()) && value.contains('@')
     };
     let is_end = |line: &str| {
         line.starts_with(['>', '_'])
