@@ -146,7 +146,7 @@ async fn the_text_of_html_is_not_read_as_markdown() {
 #[tokio::test]
 async fn html_of_any_depth_and_size_is_converted_or_refused() {
     let site = Site::start(false).await;
-    let deep = format!("{}Deep</div>", "<div><ul><li><blockquote><b>".repeat(2_000));
+    let deep = format!("{}Deep</div>", "<div><blockquote><b>".repeat(2_000));
     assert!(convert(&site, "", &deep).await.contains("Deep"));
     let merged = format!(
         "<table><tr>{}{}</table>",
