@@ -330,6 +330,7 @@ async fn a_label_stays_while_it_is_used_and_a_disabled_agent_is_left_out(site: S
         ben.id
     );
     rule(&site, "a", "conversation.created", &step).await;
+    site.user("admin", json!({ "roles": ["administrator"] })).await;
     // As 0.4.0 could.
     site.sql("DELETE FROM label").await;
     let user = json!({ "name": "ben", "email": "ben@example.com", "rights": { "roles": ["agent"], "is_disabled": true } });

@@ -431,8 +431,10 @@ async fn words_that_an_older_release_has_folded_are_indexed_again(site: Site) {
     site.sql("DELETE FROM term").await;
     site.sql(&format!("INSERT INTO term (id) VALUES ('{:022}{id}')", 0)).await;
     advance_clock(SECOND);
-    let by_company =
-        async || site.api.items("/v1/contacts?company=%D8%A7%D9%84%D9%87%D8%AF%D9%8A").await;
+    let by_company = async || {
+        let found = site.api.send("POST /v1/contact-searches", json!({ "company": "الهدي" })).await;
+        found.ok()["items"].as_array().unwrap().clone()
+    };
     assert_eq!((kinds(&site.api, "", "duc").await.as_str(), by_company().await.len()), ("", 0));
     sweep(&site.desk).await.unwrap();
     index(&site).await;
