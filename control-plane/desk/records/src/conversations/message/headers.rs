@@ -9,13 +9,16 @@ use serde::{Deserialize, Serialize};
 pub const RECIPIENTS_MAX: usize = 50;
 
 /// The names that mail programs give the sender's line above a quoted or forwarded mail, in lower case.
-pub const FROM_NAMES: [&str; 13] = [
+pub const FROM_NAMES: [&str; 16] = [
     "from",
     "von",
     "de",
     "da",
     "van",
+    "från",
     "dari",
+    "daripada",
+    "보낸 사람",
     "từ",
     "จาก",
     "от",
