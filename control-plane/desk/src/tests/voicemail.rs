@@ -97,7 +97,8 @@ fn call_back(number: u32, agent: &str, result: &str) -> Vec<Value> {
 async fn assist_greets_a_voicemail_in_its_callers_language_or_else_the_agents(site: Site) {
     let (_, agent) = site.user("li", json!({ "roles": ["supervisor", "agent"] })).await;
     agent.send("PUT /v1/me/language", json!({ "language": "zh" })).await.ok();
-    site.receive(&call(1, PHONE, now() - MINUTE, &json!({ "language": "es" }))).await;
+    site.receive(&call(1, PHONE, now() - MINUTE, &json!({}))).await;
+    site.sql("UPDATE ticket SET language = 'es'").await;
     for (number, from, word) in [(1, PHONE, "ayudar"), (2, OTHER_PHONE, "您好")] {
         leave(&site, PATH, number, from).await;
         let assist = agent.get(&format!("/v1/assist/{}", site.newest_conversation().await)).await;

@@ -148,7 +148,8 @@ impl Dialogue {
         // English is what a workspace has until somebody chooses its language.
         if is_unknown && dialogue.languages.agent == "en" {
             let own = desk_platform::user_language::find(&mut db, &cx.principal.id).await?;
-            dialogue.languages.agent = own.unwrap_or(dialogue.languages.agent);
+            let language = own.unwrap_or(dialogue.languages.agent);
+            dialogue.languages = Languages { customer: language.clone(), agent: language };
         }
         Ok(dialogue)
     }
