@@ -1,20 +1,20 @@
 // The names of queues, channels and other objects. The whole page renders again when one changes.
 import { useLayoutEffect } from "preact/hooks";
-import { Store, useStore } from "ui";
+import { useStore } from "ui";
 import { SLOW } from "ui/query";
 import type { Operations } from "../schema";
 import { me, useQuery } from "./api";
 import { followsKind } from "./changes";
 import { languageName } from "./format";
 import { locale, t } from "./language";
+import { displayNames } from "./language/server";
 
 export type NameKind = Operations["PUT /v1/names/{kind}/{id}"]["params"]["kind"];
 
 /** The agents who were chosen for a queue have this skill, followed by its id. */
 export const MEMBER_SKILL = "queue.";
 
-/** By `KIND/ID`. */
-export const displayNames = new Store<Record<string, string>>({});
+export { displayNames };
 
 followsKind("GET /v1/names", "name");
 
