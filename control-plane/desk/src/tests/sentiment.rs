@@ -184,7 +184,8 @@ async fn the_classifier_is_fitted_to_any_embedding_model_which_reads_the_example
     let plain = Site::start(false).await;
     let site = plain.sibling(&|text| text + &engine).await;
     prepare(&site).await;
-    let angry = "I am extremely\ndisappointed with your service.";
+    let angry = "I am extremely\ndisappointed with your service. \
+        Worst company I have ever dealt with. What a joke.";
     let mail =
         format!("Dear Sir or Madam,\n\n{}{angry}\n\nKind regards", "It's 48213. ".repeat(30));
     for (sender, (text, expected)) in (1..).zip([
