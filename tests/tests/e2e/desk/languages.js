@@ -148,7 +148,7 @@
     await store("POST", "cases", { contact_id, type: "repair", subject: "台灯" });
     const servers = "imap = 'imaps://127.0.0.1:1'\nsmtp = 'smtps://127.0.0.1:1'";
     for (const [name, keys] of Object.entries({
-      web: "kind = 'chat'\ntitle = '商店'",
+      web: "kind = 'chat'\ntitle = '商店'\norigins = []",
       mail: `kind = 'email'\naddress = 'a@example.com'\n${servers}`,
     }))
       await store("PUT", `documents/channel/${name}`, { text: `${keys}\nqueue = 'support'`, secret });
