@@ -9,16 +9,13 @@ use serde::{Deserialize, Serialize};
 pub const RECIPIENTS_MAX: usize = 50;
 
 /// The names that mail programs give the sender's line above a quoted or forwarded mail, in lower case.
-pub const FROM_NAMES: [&str; 16] = [
+pub const FROM_NAMES: [&str; 13] = [
     "from",
     "von",
     "de",
     "da",
     "van",
-    "från",
     "dari",
-    "daripada",
-    "보낸 사람",
     "từ",
     "จาก",
     "от",
