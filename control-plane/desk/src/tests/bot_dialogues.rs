@@ -179,6 +179,10 @@ async fn outcome(site: &Site) -> Value {
 async fn an_answer_names_its_source_and_is_never_sent_twice() {
     let site = sqlite().await;
     install(&site).await;
+    // After a refusal, the bot would offer a flow whose example has a word of the question.
+    for flow in ["order-tracking", "refund", "repair", "damaged-goods"] {
+        site.api.ask(&format!("DELETE /v1/documents/flow/{flow}")).await.ok();
+    }
     for mut customer in Customer::both(&site, 1).await {
         let answer = customer.talk(&[["How do I return an item?", "Did this help?"]]).await;
         assert!(
