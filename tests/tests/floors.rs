@@ -118,7 +118,7 @@ const LAYERS: &[(&str, &str)] = &[
         "desk-channels",
         "desk-platform desk-records mesh-host mesh-numbers mesh-storage mesh-web proto",
     ),
-    ("desk-automation", "desk-platform desk-records proto"),
+    ("desk-automation", "desk-platform desk-records mesh-numbers proto"),
     (
         "desk-voice",
         "desk-automation desk-core desk-platform desk-records mesh-formats mesh-host mesh-storage \

@@ -39,6 +39,8 @@ async fn the_upgrade_merges_duplicates_and_can_be_undone(site: Site) {
     add_mailbox(&site, "").await;
     // This one is older than the contact that it belongs to.
     let mut duplicates = vec![receive_as_duplicate(&site, "c100@example.org").await];
+    // An import of 0.3.0 did not find it by its address.
+    site.sql("DELETE FROM contact_email").await;
     import_sixty(&site).await;
     for n in 101..160 {
         duplicates.push(receive_as_duplicate(&site, &format!("c{n}@example.org")).await);

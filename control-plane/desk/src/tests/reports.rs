@@ -285,7 +285,7 @@ async fn a_ticket_that_is_lost_late_does_not_count_its_caller_twice(site: Site) 
     site.receive(&events[..3]).await;
     maintenance::run_once(&site.desk, now()).await.unwrap();
     site.receive(&events[3..4]).await;
-    maintenance::run_once(&site.desk, now()).await.unwrap();
+    maintenance::run_once(&site.desk, now() + 3 * MINUTE).await.unwrap();
     assert_eq!(totals(&site, "offered lost callers").await, json!([2, 1, 1]));
 }
 

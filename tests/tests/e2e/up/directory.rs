@@ -11,6 +11,7 @@ use tests::console::{go, shows};
 use tests::host::Host;
 
 use super::{INTERRUPT, NUMBER, expect, is_answered, link_in, log_in, start_carrier, test_call};
+use crate::console::pages::load_axe;
 use crate::desk::page::{click, submit};
 use crate::machine::{TIMEOUT, logged, run_apart, sh};
 
@@ -89,6 +90,7 @@ fn a_test_call_has_audio_and_users_survive_a_kill_and_a_new_address() {
             test_call(&browser, &agent).await?;
             laptop.0.refused(&format!("ls {DIR}/recordings/main"))?;
             go(&agent, "/settings/features").await?;
+            load_axe(&agent).await?;
             click(&agent, "Record calls").await?;
             submit(&agent, "record-calls", &[]).await?;
             shows(&agent, "Menus that record: 1 of 1").await?;

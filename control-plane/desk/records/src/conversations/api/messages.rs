@@ -214,6 +214,11 @@ async fn find_uploads(
     Ok(files)
 }
 
+/// Returns the message that a draft has become.
+async fn find_sent(db: &mut Db, draft: &str) -> Result<Option<String>> {
+    db.one("SELECT request FROM idempotency WHERE id = $1", args![draft]).await
+}
+
 async fn send(cx: Context, Id { id }: Id<ConversationId>, mut input: NewMessage) -> Result<Done> {
     input.check()?;
     if let Some(actions) = &mut input.actions {
@@ -231,8 +236,7 @@ async fn send(cx: Context, Id { id }: Id<ConversationId>, mut input: NewMessage)
     let draft =
         input.draft_id.as_ref().map(|draft| cx.keys.hash("draft", &format!("{id} {draft}")));
     if let Some(draft) = &draft
-        && let Some(id) =
-            db.one("SELECT request FROM idempotency WHERE id = $1", args![draft]).await?
+        && let Some(id) = find_sent(&mut db, draft).await?
     {
         return db.confirm_earlier().await.map(|()| Done { id });
     }
