@@ -45,6 +45,8 @@ pub(super) struct Feed {
     offer_at: Option<Instant>,
     /// The legs without a checkpoint whose change it lacks.
     legs: BTreeSet<CallKey>,
+    /// They go before the checkpoints, and do not wait for the window.
+    are_legs_urgent: bool,
     in_flight: u32,
     synced: bool,
     reopen_at: Option<Instant>,
@@ -141,6 +143,11 @@ impl Takeover<'_> {
     }
 
     fn fill(&mut self, stream: &CallStream, feed: &mut Feed, changed: &Checkpoints, now: Instant) {
+        if std::mem::take(&mut feed.are_legs_urgent) && feed.synced {
+            while !feed.legs.is_empty() {
+                self.send_legs(stream, feed);
+            }
+        }
         while feed.has_room()
             && let Some((name, from)) = feed.gone.pop_first()
         {
@@ -175,11 +182,15 @@ impl Takeover<'_> {
             }
         }
         while feed.synced && feed.has_room() && !feed.legs.is_empty() {
-            let keys = std::iter::from_fn(|| feed.legs.pop_first());
-            let unguarded_legs = self.guard.unguarded_legs.take_batch(&stream.peer, keys);
-            let synced = GuardKind::Synced(GuardSynced { unguarded_legs });
-            send_guard_message(stream, synced, self.resources);
+            self.send_legs(stream, feed);
         }
+    }
+
+    fn send_legs(&mut self, stream: &CallStream, feed: &mut Feed) {
+        let keys = std::iter::from_fn(|| feed.legs.pop_first());
+        let unguarded_legs = self.guard.unguarded_legs.take_batch(&stream.peer, keys);
+        let synced = GuardKind::Synced(GuardSynced { unguarded_legs });
+        send_guard_message(stream, synced, self.resources);
     }
 
     /// Returns `None` if the half has no checkpoint.
@@ -353,6 +364,11 @@ impl super::TakeoverState {
             feed.legs.insert(key);
         }
         self.pump.insert(standby.clone());
+    }
+
+    pub(super) fn withdraw_leg_from(&mut self, standby: &PopId, key: CallKey) {
+        self.send_leg_to(standby, key, true);
+        self.feeds.entry(standby.clone()).or_default().are_legs_urgent = true;
     }
 
     pub(super) fn forget_at(&mut self, standby: &StandbyState, name: Name, key: CallKey) {

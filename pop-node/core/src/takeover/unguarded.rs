@@ -67,6 +67,11 @@ impl UnguardedLegs {
         self.batch_at = earlier(self.batch_at, Some(due.max(self.last_batch + BATCH_INTERVAL)));
     }
 
+    fn has_bye(&self, key: CallKey) -> bool {
+        let mut legs = self.own.get(&key).into_iter().flat_map(BTreeMap::values);
+        legs.any(|leg| leg.messages.iter().any(|it| it.message.starts_with(b"BYE ")))
+    }
+
     pub(super) fn standbys(&self, key: CallKey) -> impl Iterator<Item = &PopId> {
         self.own.get(&key).into_iter().flat_map(BTreeMap::keys)
     }
@@ -122,6 +127,12 @@ impl Takeover<'_> {
         let unguarded = &mut self.guard.unguarded_legs;
         if self.calls.get(&key).is_some_and(Call::needs_prepared_end) {
             unguarded.note_change(key, now + DELAY);
+        } else if unguarded.has_bye(key) {
+            // A standby that still had it would end the call that it has just taken over.
+            unguarded.changed.remove(&key);
+            for standby in unguarded.own.remove(&key).unwrap_or_default().keys() {
+                self.guard.withdraw_leg_from(standby, key);
+            }
         } else if unguarded.own.contains_key(&key) {
             unguarded.note_change(key, now);
         } else if unguarded.changed.remove(&key).is_some() && unguarded.changed.is_empty() {

@@ -25,7 +25,7 @@ use crate::resources::{
 use crate::view::ViewUpdate;
 
 /// One way between POPs takes this long.
-const LATENCY: Duration = Duration::from_millis(10);
+pub(super) const LATENCY: Duration = Duration::from_millis(10);
 
 /// The addresses of the POPs, with their seeds.
 const ADDRESSES: [(&str, u64); 3] = [("127.0.1.1", 1), ("127.0.2.1", 2), ("127.0.3.1", 3)];

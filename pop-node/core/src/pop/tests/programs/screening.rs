@@ -4,6 +4,7 @@ use proto::call::CallBye;
 
 use super::*;
 use crate::call::SCREENING_PASSED;
+use crate::pop::tests::world::LATENCY;
 
 const STATE: &[u8] = b"screening";
 
@@ -199,4 +200,24 @@ fn a_callee_gets_bye_when_its_pop_is_lost_during_the_screening_but_not_after_it(
             assert!(requests.all(|it| it.method != Method::Cancel));
         }
     }
+}
+
+#[test]
+fn a_callee_that_is_taken_over_just_after_its_screening_gets_no_bye() {
+    let mut moves = 0;
+    // The screening ends at each distance from the batch that has the callee's BYE.
+    for (before, after) in (0..60).step_by(5).flat_map(|ms| [1, 4, 8].map(|after| (ms, after))) {
+        let mut story = Story::in_menu().screen("carol", "bob");
+        story.world.wait(Duration::from_millis(before));
+        let bye = CallBye { reason: SCREENING_PASSED.into(), ..CallBye::default() };
+        story.world.screener_says(Kind::Bye(bye));
+        story.world.wait(LATENCY + Duration::from_millis(after));
+        story.play("killed sin1; wait 100ms; lost sin1; wait 1000ms");
+        let mut requests = story.world.phones["carol"].requests.iter();
+        if requests.any(|it| it.method == Method::Invite && it.is_in_dialog()) {
+            moves += 1;
+            assert!(!story.has_got("carol", &Method::Bye), "{before} ms, then {after} ms");
+        }
+    }
+    assert!(moves > 0);
 }
