@@ -2,6 +2,7 @@
 //! no prompt.
 
 use std::io;
+use std::sync::mpsc::TrySendError::{Disconnected, Full};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::SystemTime;
@@ -48,7 +49,9 @@ impl Events {
         let event = Event::new(kind, id, SystemTime::now(), &data.to_string());
         let copy = (!apps.is_empty()).then(|| event.clone().for_apps(apps));
         for event in copy.into_iter().chain(self.outbox.wants(kind).then_some(event)) {
-            if self.queue.try_send(event).is_err() {
+            self.outbox.copy(&event);
+            if let Err(Full(event) | Disconnected(event)) = self.queue.try_send(event) {
+                self.outbox.discard(&event);
                 self.drops.count(Reason::EventQueueFull);
             }
         }

@@ -143,6 +143,12 @@ impl AppQueues {
         }
     }
 
+    pub(super) fn copy(&self, event: &Event) {
+        for app in &event.apps {
+            self.copies.add(event.to_copy(app));
+        }
+    }
+
     pub(super) fn store(&self, events: &[Event]) {
         let mut by_app: BTreeMap<&str, Vec<Event>> = BTreeMap::new();
         for event in events {
@@ -154,6 +160,7 @@ impl AppQueues {
             match self.open(app) {
                 Ok(queue) => queue.store(&events),
                 Err(error) => {
+                    events.iter().for_each(|event| self.copies.remove(&event.copy_key(app)));
                     self.settings(app).note_queueing(events.len(), Some(&error));
                     count_dropped(app, "not_written", events.len());
                 }

@@ -89,6 +89,7 @@ impl Outbox {
             while let Some(mut items) = taken_over.recv().await {
                 let events = items.extract_if(.., |item| item.is_event());
                 let events = Vec::from_iter(events.filter_map(Event::from_copy));
+                events.iter().for_each(|event| apps.copy(event));
                 let apps = apps.clone();
                 tokio::task::spawn_blocking(move || apps.store(&events));
                 for callback in items {
@@ -121,6 +122,16 @@ impl Outbox {
     /// Tells whether any `[[outbox]]` takes this kind of event.
     pub fn wants(&self, kind: &str) -> bool {
         self.queues.iter().any(|queue| queue.settings.wants(kind))
+    }
+
+    /// Copies an event of apps to another node. It comes before [`Outbox::store`], which a slow disk delays.
+    pub fn copy(&self, event: &Event) {
+        self.apps.copy(event);
+    }
+
+    /// Withdraws the copies of an event that will not be stored.
+    pub fn discard(&self, event: &Event) {
+        event.apps.iter().for_each(|app| self.copies().remove(&event.copy_key(app)));
     }
 
     /// Returns when the events are on disk, so it is not for a thread that carries calls.
@@ -202,8 +213,6 @@ impl Queue {
             return;
         }
         let mut spool = self.spool();
-        // A slow disk must not delay the copies.
-        self.add_copies(events);
         let appended = spool.append(events, self.settings.max_bytes);
         self.remove_copies(events.iter().skip(*appended.as_ref().unwrap_or(&0)));
         drop(spool);
@@ -231,7 +240,7 @@ impl Queue {
         self.settings.name.strip_prefix(apps::PREFIX).filter(|_| self.copies.is_started())
     }
 
-    /// Returns whether all have found room. Copies change only under the lock of the spool.
+    /// Returns whether all have found room. The lock of the spool keeps them from being delivered meanwhile.
     fn add_copies(&self, events: &[Event]) -> bool {
         let Some(app) = self.copied_app() else { return false };
         events.iter().filter(|event| !self.copies.add(event.to_copy(app))).count() == 0

@@ -4,6 +4,7 @@ use proto::id::Revision;
 use super::held::TAKEOVER_DELAY;
 use super::pending::APP_BYTES_MAX;
 use super::*;
+use crate::outbox::{Event, Outbox};
 
 fn id(name: &str) -> PopId {
     PopId::new(name).unwrap()
@@ -193,4 +194,18 @@ fn an_app_without_a_standby_or_room_is_reported_and_leaves_room_for_others() {
     assert_eq!(state.find_failures(), [("line".to_owned(), NO_ROOM)].into());
     state.pending.remove(&large.key);
     assert!(state.find_failures().is_empty());
+}
+
+#[test]
+fn an_event_is_copied_before_it_reaches_the_disk() {
+    let outbox = Outbox::default();
+    let (state, changed) = <_>::default();
+    outbox.copies().0.get_or_init(|| Shared { own: id("fra1"), residency: false, state, changed });
+    let waiting = || outbox.copies().lock().unwrap().pending.count().1;
+    let event = Event::new("ticket.ended", "1".into(), std::time::UNIX_EPOCH, "{}");
+    let event = event.for_apps(vec!["line".into(), "desk".into()]);
+    outbox.copy(&event);
+    assert_eq!(waiting(), 2);
+    outbox.discard(&event);
+    assert_eq!(waiting(), 0);
 }
