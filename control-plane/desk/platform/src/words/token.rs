@@ -14,6 +14,8 @@ pub struct Token {
     pub folded: String,
     pub(super) is_unspaced: bool,
     follows_punctuation: bool,
+    /// It ends a user's phrase, and has a star after it.
+    is_prefix: bool,
     stems: Vec<String>,
     /// `None` if the writer may have omitted them.
     marks: Option<Marks>,
@@ -30,7 +32,7 @@ impl Token {
         let stems = stems(&folded).into_iter().map(str::to_owned).chain(main).collect();
         let marks = Marks::read(word, &folded);
         let is_unspaced = class == Class::Unspaced;
-        Self { bytes, folded, is_unspaced, follows_punctuation, stems, marks }
+        Self { bytes, folded, is_unspaced, follows_punctuation, is_prefix: false, stems, marks }
     }
 
     /// Returns the folded word, and then what it may be without an attached article, preposition or pronoun.
@@ -56,7 +58,12 @@ impl Token {
     /// Returns whether it is this word, with or without affixes.
     fn has(&self, wanted: &Self) -> bool {
         let bare = without_article(&wanted.folded);
-        self.forms().any(|form| form == wanted.folded || form == bare) && self.has_marks_of(wanted)
+        let fits = |form: &str, word: &str| match wanted.is_prefix {
+            true => form.starts_with(word),
+            false => form == word,
+        };
+        self.forms().any(|form| fits(form, &wanted.folded) || fits(form, bare))
+            && self.has_marks_of(wanted)
     }
 }
 
@@ -103,9 +110,13 @@ pub fn begins_with(text: &[Token], phrase: &[Token]) -> bool {
         && !text.iter().zip(phrase).skip(1).any(is_broken)
 }
 
-/// Returns whether a text has a keyword or a phrase that a user has typed.
+/// Returns whether a text has a keyword or a phrase that a user has typed. A star at its end allows any suffix.
 pub fn has_phrase(text: &[Token], phrase: &str) -> bool {
-    let phrase = tokens(phrase);
+    let has_star = phrase.trim_end().ends_with(['*', '＊']);
+    let mut phrase = tokens(phrase);
+    if let Some(last) = phrase.last_mut() {
+        last.is_prefix = has_star && !last.is_unspaced;
+    }
     text.windows(phrase.len().max(1)).any(|part| begins_with(part, &phrase))
 }
 
