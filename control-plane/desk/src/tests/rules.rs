@@ -226,6 +226,7 @@ async fn a_rule_reads_the_customers_spelling_and_no_quoted_history(site: Site) {
         ("أين الفاتوره".into(), true),
         (format!("Fine.\n\n________________________________\n{outlook}"), false),
         (chinese.into(), false),
+        ("Tamam.\n\nKimden: Support\nTarih: Salı\nKime: Ana\nKonu: Lamp\n\nrefund".into(), false),
         ("Fine.\n\nOn Monday at 09:12, Support <\nhelp@example.com> wrote:\n\n> A refund\n> > Or not".into(), false),
         ("> A refund, or a new one?\nA new one.".into(), false),
         ("> A refund".into(), false),

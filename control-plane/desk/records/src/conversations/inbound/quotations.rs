@@ -1,23 +1,7 @@
 //! Finds the sender's own words in a mail. The pages fold the same forms of quotation, by `quotations.ts`.
 
-const FROM: [&str; 16] = [
-    "from",
-    "von",
-    "de",
-    "da",
-    "van",
-    "från",
-    "dari",
-    "daripada",
-    "từ",
-    "จาก",
-    "от",
-    "من",
-    "发件人",
-    "寄件者",
-    "差出人",
-    "보낸 사람",
-];
+use crate::conversations::message::headers::FROM_NAMES;
+
 const FORWARD: [&str; 7] =
     ["forward", "weitergeleitet", "reenviad", "transféré", "encaminhad", "转发", "転送"];
 const NAME_CHARS_MAX: usize = 20;
@@ -40,7 +24,7 @@ fn is_rule(line: &str) -> bool {
 fn find_header(lines: &[&str]) -> Option<usize> {
     let is_header = |block: &[&str]| {
         let from = block.first().and_then(|line| field_name(line));
-        from.is_some_and(|name| FROM.contains(&name.as_str()))
+        from.is_some_and(|name| FROM_NAMES.contains(&name.as_str()))
             && block.iter().all(|line| field_name(line).is_some())
     };
     let start = lines.windows(1 + FIELDS_MIN).position(is_header)?;

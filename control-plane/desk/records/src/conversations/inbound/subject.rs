@@ -4,8 +4,26 @@ use desk_platform::words::excerpt;
 
 /// Of a conversation. Its mail keeps a longer one.
 const CHARS_MAX: usize = 200;
-const REPLY_PREFIXES: [&str; 14] = [
-    "re", "aw", "sv", "vs", "antw", "odp", "res", "r", "ynt", "回复", "答复", "回覆", "返信", "رد",
+const REPLY_PREFIXES: [&str; 19] = [
+    "re",
+    "aw",
+    "sv",
+    "vs",
+    "antw",
+    "odp",
+    "res",
+    "r",
+    "ynt",
+    "bls",
+    "trả lời",
+    "ตอบกลับ",
+    "回复",
+    "答复",
+    "回覆",
+    "答覆",
+    "返信",
+    "회신",
+    "رد",
 ];
 
 pub(super) fn shorten(subject: &str) -> String {

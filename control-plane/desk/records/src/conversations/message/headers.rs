@@ -9,20 +9,26 @@ use serde::{Deserialize, Serialize};
 pub const RECIPIENTS_MAX: usize = 50;
 
 /// The names that mail programs give the sender's line above a quoted or forwarded mail, in lower case.
-pub const FROM_NAMES: [&str; 13] = [
+pub const FROM_NAMES: [&str; 19] = [
     "from",
     "von",
     "de",
     "da",
     "van",
+    "från",
+    "fra",
+    "kimden",
     "dari",
+    "daripada",
     "từ",
     "จาก",
     "от",
     "من",
     "发件人",
     "寄件者",
+    "寄件人",
     "差出人",
+    "보낸 사람",
 ];
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
