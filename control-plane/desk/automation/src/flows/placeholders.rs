@@ -7,6 +7,7 @@ use desk_records::conversations::Conversation;
 
 const NAME_WORDS_MAX: usize = 5;
 const NAME_CHARS_MAX: usize = 60;
+const COMMAS: [char; 4] = [',', '，', '、', '،'];
 
 #[derive(Clone, Default)]
 pub(crate) struct Names {
@@ -25,6 +26,24 @@ fn is_plausible(name: &str) -> bool {
     name.chars().count() <= NAME_CHARS_MAX
         && name.split_whitespace().count() <= NAME_WORDS_MAX
         && name.split_whitespace().all(is_word)
+}
+
+/// Also removes the space or comma that sets a name off, so that no "Dear ," or "Hello,!" remains.
+fn remove(text: &str, place: &str) -> String {
+    let mut parts = text.split(place);
+    let mut kept = parts.next().unwrap_or_default().to_owned();
+    for after in parts {
+        if kept.is_empty() || kept.ends_with('\n') {
+            kept += after.trim_start_matches(COMMAS).trim_start_matches(' ');
+            continue;
+        }
+        kept.truncate(kept.trim_end_matches(' ').len());
+        if after.starts_with(COMMAS) || after.starts_with(['.', '!', '?', '。', '！', '？']) {
+            kept.truncate(kept.trim_end_matches(COMMAS).len());
+        }
+        kept += after;
+    }
+    kept
 }
 
 impl Names {
@@ -50,14 +69,26 @@ impl Names {
         Ok(())
     }
 
-    /// A missing name takes the space before it along, so that no "Dear ," remains.
     pub(super) fn fill(&self, mut text: String) -> String {
         for (place, name) in [("{agent}", &self.agent), ("{name}", &self.customer)] {
-            if name.is_empty() {
-                text = text.replace(&format!(" {place}"), "");
-            }
-            text = text.replace(place, name);
+            text = if name.is_empty() { remove(&text, place) } else { text.replace(place, name) };
         }
         text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Names;
+
+    #[test]
+    fn a_missing_name_leaves_no_stray_punctuation() {
+        for (text, filled) in [
+            ("Dear {name},\nthanks", "Dear,\nthanks"),
+            ("Hello, {name}! Thanks, {name}, again", "Hello! Thanks, again"),
+            ("{name}，您好", "您好"),
+        ] {
+            assert_eq!(Names::default().fill(text.to_owned()), filled);
+        }
     }
 }
