@@ -77,11 +77,11 @@ async fn each_channel_stores_one_rating_and_reopens_nothing(site: Site) {
 
 async fn an_answer_that_is_plainly_a_score_counts_and_a_question_does_not(site: Site) {
     site.channel("api", &mock(accept).await.0, "survey = true").await;
-    let fours = "4.|４|4\u{fe0f}\u{20e3}|④|4 / 5|4.0|Four|four stars|I'd give you a 4 out of 5, thank you!|4 👍|⭐⭐⭐⭐|★★★★☆|\
+    let fours = "4.|４|4\u{fe0f}\u{20e3}|④|4 / 5|4.0|Four|four stars|I'd give you a 4 out of 5, thank you!|4 👍|4 stars, great job|⭐⭐⭐⭐|★★★★☆|\
         4 von 5 Sternen, vielen Dank|Un 4, muy bien|4 étoiles sur 5, merci|Nota 4, obrigada|٤ من ٥ شكرا|أربع نجوم|5 में से 4|\
         给4分，谢谢|四星好评|５点満点中４点です|星4つ|bintang 4 ya kak|bốn sao ạ|ให้ ๔ ดาวค่ะ";
     let others = "0|6|44|04|4.5|4/10|4/5/2027|4:05|4?|$4|-4|4 items are missing|2 please|1 more thing|4/5, but where is my refund|\
-        4 stars are missing on the lamp|3天还没到|4分钟|2 cái bị hỏng|très bien|hai|⭐⭐⭐⭐⭐⭐";
+        4 stars are missing on the lamp|3天还没到|4分钟|2 cái bị hỏng|not 4 stars|不给4分|très bien|hai|⭐⭐⭐⭐⭐⭐";
     let all = fours.split('|').map(|it| (it, true)).chain(others.split('|').map(|it| (it, false)));
     let mut wrong = Vec::new();
     for (sender, (text, is_score)) in (1..).zip(all) {

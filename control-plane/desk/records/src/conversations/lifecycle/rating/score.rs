@@ -15,6 +15,9 @@ const TOKENS_MAX: usize = 24;
 const STARS: [char; 3] = ['⭐', '★', '🌟'];
 /// Of a question, an amount or a reference.
 const OTHER_SIGNS: &str = "?？؟¿%％#$€£¥￥₹฿₫";
+/// Right before a number, as in "not 5 stars".
+const NEGATIONS: [&str; 10] =
+    ["not", "nicht", "pas", "不", "不给", "不給", "tidak", "không", "ไม่", "ไม่ให้"];
 
 // In all lists, a hyphen joins the words of a phrase.
 /// As in "4 out of 5".
@@ -35,7 +38,8 @@ const NUMBERS: [&str; 5] = [
 /// "I give", "very good", "not satisfied" and particles of courtesy.
 const REMARKS: &str = "i id ill would give you it is its a my rate rating score out full definitely and for the your \
     for-the-help for-your-help service support very really not at-all good great excellent perfect amazing awesome super top nice fine ok \
-    okay happy helpful fast satisfied dissatisfied neutral average poor bad terrible awful \
+    okay happy helpful fast quick friendly brilliant fantastic wonderful outstanding job experience from-me \
+    would-recommend satisfied dissatisfied neutral average poor bad terrible awful \
     ich gebe eine glatte note volle und für die hilfe sehr nicht gar gut prima toll perfekt zufrieden unzufrieden schlecht \
     le les te doy un nota y por la ayuda muy no-satisfecho bien bueno buena buen excelente perfecto satisfecho satisfecha \
     insatisfecho insatisfecha regular mal malo mala pésimo servicio atención \
@@ -124,6 +128,10 @@ pub(super) fn read(packs: &Packs, text: &str, language: &str) -> Option<i64> {
     let mut numbers = find_numbers(text);
     if numbers.is_empty() {
         numbers.extend(find_number_word(text));
+    }
+    let before = numbers.first().map(|(_, bytes)| text[..bytes.start].trim_end().to_lowercase());
+    if before.is_some_and(|before| NEGATIONS.iter().any(|it| before.ends_with(it))) {
+        return None;
     }
     let score = match numbers.as_slice() {
         [] if text.contains(STARS) => text.matches(STARS).count().try_into().ok()?,
