@@ -9,6 +9,7 @@ use super::site::{PHONE, Site};
 on_both!(
     shopify_has_the_company_the_country_and_a_number_in_the_address,
     outlook_is_read_in_chinese_japanese_and_korean,
+    the_usual_headings_of_other_languages_and_shops_are_known,
     a_number_has_the_country_of_its_own_address,
     an_east_asian_name_has_the_family_name_first,
     a_number_that_is_labelled_as_a_fax_is_not_called,
@@ -87,6 +88,25 @@ async fn outlook_is_read_in_chinese_japanese_and_korean(site: Site) {
         let id = contact["id"].as_str().unwrap();
         site.api.send(&format!("PUT /v1/contacts/{id}"), json!({ "profile": {} })).await.ok();
     }
+}
+
+async fn the_usual_headings_of_other_languages_and_shops_are_known(site: Site) {
+    for headings in [
+        "Prénom,Société,Téléphone (bureau),Adresse de messagerie",
+        "Nombre,Organización,Teléfono del trabajo,Dirección de correo electrónico",
+        "Nome,Empresa,Telefone comercial,Endereço de email",
+        "ชื่อ-นามสกุล,บริษัท,เบอร์โทรศัพท์,อีเมล",
+        "Nama,Perusahaan,No. Telp,Alamat Email",
+        "Tên khách hàng,Công ty,Số di động,Địa chỉ email",
+        "联系人,公司名称,手机号码,电子邮箱",
+        "billing_first_name,billing_company,billing_phone,billing_email",
+    ] {
+        let file = format!("{headings}\nAnn,Mill,{PHONE},ann@example.com");
+        let notes = import(&site, "", file).await.ok()["notes"].to_string();
+        assert!(!notes.contains("custom fields"), "{notes}");
+    }
+    import(&site, "", format!("名称,联系人,电话\nMill,Ann,{PHONE}")).await.ok();
+    assert_eq!(site.profile(PHONE).await["fields"], json!({ "联系人": "Ann" }));
 }
 
 async fn a_number_has_the_country_of_its_own_address(site: Site) {

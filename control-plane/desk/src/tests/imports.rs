@@ -396,11 +396,11 @@ async fn a_quoted_cell_may_have_lines_with_delimiters(site: Site) {
     for (file, address) in [
         (
             "name,address,phone\r\nAnn,\"Mill Road 4\r\nFloor 2, left, Berlin\",#\r\nBob,,@",
-            "Mill Road 4 Floor 2, left, Berlin",
+            "Mill Road 4\nFloor 2, left, Berlin",
         ),
         (
             "name;phone;address;note\nAnn;#;\"c/o \"\"Mill\"\"\n\na; b; c; d\"\nBob;@",
-            "c/o \"Mill\" a; b; c; d",
+            "c/o \"Mill\"\n\na; b; c; d",
         ),
     ] {
         let file = file.replace('#', PHONE).replace('@', MOBILE);
@@ -409,6 +409,9 @@ async fn a_quoted_cell_may_have_lines_with_delimiters(site: Site) {
         assert_eq!(site.profile(PHONE).await["fields"]["address"], address);
         assert_eq!(site.profile(MOBILE).await["name"], "Bob");
     }
+    let wrapped = format!("phone,note\n{PHONE},\"Paid with 4111 1111\n1111 1111\"");
+    import(&site, "", wrapped).await.ok();
+    assert!(!site.profile(PHONE).await["fields"]["note"].to_string().contains("4111 1111"));
     let doubtful = format!("name,phone,note\nAnn,{PHONE},\"tall\nCy,{OTHER_PHONE},6 ft 2\"");
     let notes = import(&site, "", doubtful.as_str()).await.ok()["notes"].to_string();
     assert!(notes.contains("line 2: a quoted cell has lines that look like rows"), "{notes}");

@@ -128,7 +128,9 @@ fn asks_for_no_more_calls(note: &str) -> bool {
             word.contains(char::is_alphabetic) && NO_MORE_CALLS.has(&end)
         })
     };
-    note.split(['.', ',', ';', '!', '(', ')', '\n', '。', '，', '！']).any(ends_so)
+    // A line break may end a clause, or only wrap it.
+    note.split(['.', ',', ';', '!', '(', ')', '。', '，', '！'])
+        .any(|clause| ends_so(clause) || clause.lines().rev().skip(1).any(ends_so))
 }
 
 impl Topic {

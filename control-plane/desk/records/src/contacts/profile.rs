@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
-use desk_platform::error::{check_line, invalid, read_email, read_language};
+use desk_platform::error::{check_line, check_text, invalid, read_email, read_language};
 use desk_platform::redaction::text::mask_cards_in_field;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -12,6 +12,7 @@ use crate::numbers::read_phone;
 
 pub(super) const LIST_MAX: usize = 20;
 pub(super) const FIELDS_MAX: usize = 50;
+const VALUE_CHARS_MAX: usize = 1_000;
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -42,6 +43,18 @@ fn read_list(
         add_missing(&mut list, vec![read(item)?]);
     }
     Ok(list)
+}
+
+/// Reads a custom field's value. It keeps its lines, unless it has a card number, which may span them.
+fn read_value(text: &str) -> Result<String> {
+    let text = text.trim().replace("\r\n", "\n");
+    let line = text.replace('\n', " ");
+    if !line.is_empty() {
+        check_text("fields", &line, VALUE_CHARS_MAX)?;
+        check_line("fields", &line, VALUE_CHARS_MAX)?;
+    }
+    let masked = mask_cards_in_field(&line);
+    Ok(if masked == line && line != text { mask_cards_in_field(&text) } else { masked })
 }
 
 fn add_missing(list: &mut Vec<String>, more: Vec<String>) {
@@ -78,7 +91,7 @@ impl Profile {
         let fields = self
             .fields
             .iter()
-            .map(|(name, value)| Ok((line("fields", name, 100)?, line("fields", value, 1_000)?)));
+            .map(|(name, value)| Ok((line("fields", name, 100)?, read_value(value)?)));
         Ok(Self {
             name: line("name", &self.name, 200)?,
             company: line("company", &self.company, 200)?,

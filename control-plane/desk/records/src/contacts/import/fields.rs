@@ -41,20 +41,23 @@ static HEADINGS: [(Field, Vocabulary); 11] = [
         words(
             "name fullname displayname contactname customername nombre nombrecompleto nom nomcomplet nome \
              nomecompleto naam имя фио 姓名 名称 名稱 全名 客户姓名 客戶姓名 氏名 名前 お名前 이름 성명 \
-             الاسم nama namalengkap namapenuh họtên họvàtên ชื่อ",
+             الاسم nama namalengkap namapenuh họtên họvàtên tênkháchhàng ชื่อ \
+             ชื่อนามสกุล ชื่อลูกค้า 联系人 联系人姓名 聯絡人",
         ),
     ),
     (
         Field::FirstName,
         words(
-            "firstname givenname forename vorname prénom primeironome voornaam 名 名字 namadepan الاسمالأول",
+            "firstname givenname forename vorname prénom primeironome voornaam 名 名字 namadepan الاسمالأول \
+             billingfirstname",
         ),
     ),
     (
         Field::LastName,
         words(
             "lastname familyname surname nachname familienname apellido apellidos nomdefamille sobrenome \
-             apelido cognome achternaam фамилия 姓 姓氏 苗字 성 namabelakang นามสกุล اسمالعائلة",
+             apelido cognome achternaam фамилия 姓 姓氏 苗字 성 namabelakang นามสกุล اسمالعائلة \
+             billinglastname",
         ),
     ),
     (
@@ -63,7 +66,7 @@ static HEADINGS: [(Field, Vocabulary); 11] = [
             "company companyname organization organisation organizationname accountname associatedcompany \
              firma unternehmen empresa société entreprise azienda bedrijf компания 公司 公司名称 公司名稱 \
              单位 单位名称 会社 会社名 회사 회사명 perusahaan syarikat côngty บริษัท الشركة defaultaddresscompany \
-             billingcompany",
+             billingcompany organización compañía",
         ),
     ),
     (
@@ -95,17 +98,18 @@ static PHONE: Vocabulary = words(
     "phone telephone tel mobile mob cell cellular msisdn contactnumber contactno telefon handy mobil rufnummer \
      festnetz teléfono móvil celular portable telefone telemóvel cellulare telefoon mobiel gsm телефон \
      мобильный 电话 電話 手机 手機 座机 携帯 전화 휴대폰 휴대전화 핸드폰 هاتف الهاتف جوال الجوال telepon \
-     代表電話 ponsel hp điệnthoại sđt โทรศัพท์ เบอร์โทร",
+     代表電話 telp ponsel hp handphone điệnthoại diđộng sđt โทรศัพท์ เบอร์โทร มือถือ",
 );
 static EMAIL: Vocabulary = words(
     "email mail correo courriel почта 邮箱 邮件 郵箱 電子郵件 電子信箱 電郵 メール eメール 이메일 메일 emel อีเมล \
-     البريدالإلكتروني",
+     البريدالإلكتروني adressedemessagerie",
 );
 static QUALIFIERS: Vocabulary = words(
     "s number no nr num value address home work business office other alt alternate alternative primary \
      secondary main direct daytime evening contact customer private personal nummer adresse privat \
      geschäftlich büro número de fijo fixe fixo electrónico номер رقم default billing haupt weiteres \
-     nomor nombor số 号码 号 联系 电子 地址 移动 商务 住宅 家庭 工作 办公 公司 单位 主要 其他 备用 \
+     dirección del trabajo particular principal otro bureau domicile autre endereço comercial residencial \
+     alamat địachỉ เบอร์ หมายเลข nomor nombor số 号码 号 联系 电子 地址 移动 商务 住宅 家庭 工作 办公 公司 单位 主要 其他 备用 \
      號碼 聯絡 連絡 電子 行動 商務 住家 辦公 番号 アドレス 会社 勤務先 自宅 通常 その他 の \
      번호 전자 주소 근무처 근무지 회사 집 기본 기타",
 );

@@ -203,7 +203,8 @@ impl Row {
 
     fn add_custom(&mut self, heading: &str, cell: &str) {
         if self.profile.fields.len() < FIELDS_MAX {
-            let fields = [(heading.to_owned(), one_line(cell))].into();
+            let value = Vec::from_iter(cell.lines().map(one_line)).join("\n");
+            let fields = [(heading.to_owned(), value)].into();
             self.add(heading, Profile { fields, ..Profile::default() });
         } else {
             self.notes.push(format!("only the first {FIELDS_MAX} custom fields are kept"));

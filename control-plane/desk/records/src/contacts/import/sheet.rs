@@ -239,7 +239,9 @@ impl Sheet {
             .map(|field| find(field).map_or("", |(_, cell)| cell));
         row.set_name(whole, first, last);
         for (column, cell) in self.table.cells(record).filter(|(it, _)| !it.heading.is_empty()) {
-            row.add_cell(column.field, &column.heading, cell, now);
+            let is_further_name = column.field == Field::Name && cell != whole;
+            let field = if is_further_name { Field::Custom } else { column.field };
+            row.add_cell(field, &column.heading, cell, now);
         }
         row.limit_lists();
         row.profile.is_vip = row.is_vip.unwrap_or(false);
