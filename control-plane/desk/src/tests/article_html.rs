@@ -106,6 +106,46 @@ async fn links_and_images_keep_only_safe_addresses() {
 }
 
 #[tokio::test]
+async fn an_embedded_image_is_stored_once() {
+    let site = Site::start(false).await;
+    let gif = "data:image/gif;base64,R0lGODlh";
+    let text = convert(&site, "", &format!("<p><img src='{gif}'></p>")).await;
+    let path = text.strip_prefix("![](").unwrap().trim_end_matches(')');
+    assert_eq!(site.anybody.ask(&format!("GET {path}")).await.bytes, b"GIF89a");
+    assert_eq!(convert(&site, "", &format!("![a]({gif})")).await, format!("![a]({path})"));
+    let lazy = "<p><img src='data:image/gif;base64,R0lGODdh' data-src='https://a.example/b'></p>";
+    assert_eq!(convert(&site, "", lazy).await, "![b](https://a.example/b)");
+    let large = format!("<p><img alt=a src='{gif}{}'></p>", "AAAA".repeat(600_000));
+    assert!(import(&site, "", &large).await.ok()["notes"].to_string().contains("is left out"));
+    assert_eq!(site.rows("article_image").await.len(), 1);
+}
+
+#[tokio::test]
+async fn no_imported_script_or_attribute_reaches_a_page() {
+    let site = Site::start(false).await;
+    let harmless = ["p>", "/p>", "br />", "/a>", "a href=\"https://a.example/\">"];
+    for body in [
+        "<p onclick='x()'>a<script>x()</script><svg onload=x()></svg></p>",
+        "a <script>x() <img src=x: onerror=x()>",
+        "a <script src=https://a.example/>",
+        "<p>&lt;script&gt;x()&lt;/script&gt; [a](javascript:x())</p>",
+        "a<br>&lt;img src=x onerror=x()&gt; [a](javascript:x())",
+        "<p><a href='https://a.example/' onmouseover=x() style=b>a</a></p>",
+        "<p>a<iframe src='javascript:x()' srcdoc='<script>x()</script>'></iframe></p>",
+        "<p><a href='data:text/html;base64,PHNjcmlwdD4='>a</a><object data=b></object></p>",
+        "<p><img alt=a src='data:image/png;base64,PHN2ZyBvbmxvYWQ9eCgpPg=='></p>",
+        "[a](JaVa&#x09;Script:x()) <javascript:x()> ![b](data:image/svg+xml,c) [d](//a.example)",
+        "[a][b]\n\n[b]: vbscript:x",
+    ] {
+        for text in [body.to_owned(), convert(&site, "", body).await] {
+            let html = article_to_html(&text);
+            let mut tags = html.split('<').skip(1);
+            assert!(tags.all(|tag| harmless.iter().any(|it| tag.starts_with(it))), "{html}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn markdown_with_a_few_tags_keeps_its_lines_and_code() {
     let code = "Use `<br>` or `&amp;`:\n\n```html\n<p>a</p>\n```\n\n    <b>b</b>\n\nDial <number>, see <https://a.example?a&copy=1>";
     let table = "| a | b |\n|---|---|\n| 1<br>2 | 3 |";

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use url::Url;
 
+use super::images::{self, Extracted, Image};
 use super::{Article, ArticleInput, Purpose, ROW_CHARS, check_chars, check_size, html, index};
 
 /// Leaves room for a hash in a name of 64 characters.
@@ -194,7 +195,7 @@ fn read_published(row: &mut Row<'_, ArticleField>) -> Option<bool> {
     answers.into_iter().flatten().min()
 }
 
-fn read_input(row: &mut Row<'_, ArticleField>) -> Result<ArticleInput> {
+fn read_input(row: &mut Row<'_, ArticleField>) -> Result<(ArticleInput, Vec<Image>)> {
     let title = row.get(ArticleField::Title).context("it has no title")?;
     let cell = row.get(ArticleField::Text).context("it has no text")?;
     let read_purpose = |cell: &str| {
@@ -206,14 +207,14 @@ fn read_input(row: &mut Row<'_, ArticleField>) -> Result<ArticleInput> {
         row.notes.push("a url that is not like https://example.com/page is not read");
     }
     let base = url.filter(|url| url.len() <= URL_BYTES_MAX).and_then(|url| Url::parse(url).ok());
-    let text = match html::to_markdown(cell, base.as_ref())? {
-        Some(html::Converted { text, notes }) => {
-            row.notes.push("HTML becomes Markdown");
-            row.notes.extend(notes);
-            text
-        }
-        None => cell.to_owned(),
-    };
+    let Extracted { mut text, mut images, has_lost_data } = images::extract(cell);
+    let mut notes = BTreeSet::from_iter(has_lost_data.then_some(html::LEFT_OUT));
+    if let Some(converted) = html::to_markdown(&text, base.as_ref())? {
+        row.notes.push("HTML becomes Markdown");
+        notes.extend(converted.notes);
+        text = converted.text;
+    }
+    row.notes.extend(notes);
     let input = ArticleInput {
         title: excerpt(title, usize::MAX),
         text,
@@ -224,13 +225,16 @@ fn read_input(row: &mut Row<'_, ArticleField>) -> Result<ArticleInput> {
         purpose: row.get(ArticleField::Purpose).map(read_purpose).transpose()?,
         ..ArticleInput::default()
     };
-    input.normalize()
+    let input = input.normalize()?;
+    images.retain(|image| input.text.contains(&image.id));
+    Ok((input, images))
 }
 
 struct Change {
     name: String,
     language: String,
     input: ArticleInput,
+    images: Vec<Image>,
     stored: Option<Article>,
 }
 
@@ -285,7 +289,7 @@ struct Planner {
 
 impl Planner {
     fn read(&mut self, row: &mut Row<'_, ArticleField>) -> Result<Change> {
-        let mut input = read_input(row)?;
+        let (mut input, images) = read_input(row)?;
         let language = match row.get(ArticleField::Language) {
             Some(cell) => read_language("language", convert_language(cell))?,
             None => {
@@ -320,7 +324,7 @@ impl Planner {
         }
         input.version = Some(stored.as_ref().map_or(0, |old| old.version));
         self.check_publication(row, &name, &mut input);
-        let change = Change { name, language, input, stored };
+        let change = Change { name, language, input, images, stored };
         self.check_replacement(row, &change, given.is_some())?;
         if let Some(own) = change.input.purpose {
             let (first, line) =
@@ -443,6 +447,13 @@ pub(super) async fn upload(
     }
     cx.audit("article.import", &format!("{rows} rows")).await?;
     changes.retain(|change| !change.is_repetition());
+    let embedded = Vec::from_iter(changes.iter_mut().flat_map(|it| std::mem::take(&mut it.images)));
+    if !embedded.is_empty() {
+        images::delete_unused(&cx).await?;
+        let mut db = cx.store.write().await?;
+        images::store(&mut db, embedded).await?;
+        db.commit().await?;
+    }
     let mut changes = changes.into_iter().peekable();
     while changes.peek().is_some() {
         let mut db = cx.store.write().await?;

@@ -4,6 +4,7 @@
 
 mod exclusions;
 mod html;
+pub(crate) mod images;
 mod import;
 pub mod index;
 mod macros;

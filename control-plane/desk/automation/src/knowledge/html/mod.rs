@@ -8,18 +8,21 @@ mod writer;
 
 use std::ops::Range;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag};
 use url::Url;
 
 use self::tree::{is_block, is_known, is_one_of};
-pub(super) use self::writer::Converted;
+use self::writer::Converted;
+pub(super) use self::writer::LEFT_OUT;
 
 /// Markdown within them is not read, so their indented lines are no code.
 const CONTAINERS: &str = "ul ol table pre";
 /// They are markup even without an end tag.
 const UNPAIRED: &str = "br hr img li p";
 const ENTITY_BYTES_MAX: usize = 32;
+/// The parser of Markdown may need fifty times as much memory.
+const BYTES_MAX: usize = 2 << 20;
 
 /// What a text has of Markdown if its tags are taken as words.
 #[derive(Default)]
@@ -66,7 +69,7 @@ fn read_tag(text: &str) -> Option<(String, bool)> {
     let name = rest.strip_prefix('/').unwrap_or(rest);
     let (name, after) = name.split_at(name.find(|c: char| !c.is_ascii_alphanumeric())?);
     let name = name.to_ascii_lowercase();
-    let is_tag = after.starts_with(['>', '/', ' ', '\t', '\n']) && is_known(&name);
+    let is_tag = after.starts_with(['>', '/', ' ', '\t', '\r', '\n']) && is_known(&name);
     is_tag.then(|| (name, rest.starts_with('/')))
 }
 
@@ -110,12 +113,14 @@ pub(super) fn to_markdown(text: &str, base: Option<&Url>) -> Result<Option<Conve
     if !text.contains('<') {
         return Ok(None);
     }
+    let too_long = "its text is too long: split the article";
+    ensure!(text.len() <= BYTES_MAX, too_long);
     let outline = Outline::of(text);
     let begins_with_block = read_tag(text).is_some_and(|(name, _)| is_block(&name))
         || ["<!", "<?", "<meta ", "<style"].iter().any(|it| text.starts_with(it));
     let is_html = begins_with_block && text.ends_with('>') && !outline.has_blocks;
     let html = if is_html { Some(text.to_owned()) } else { escape_markdown(text, &outline) };
     let Some(html) = html else { return Ok(None) };
-    let root = tree::parse(&html).context("its text is too long: split the article")?;
+    let root = tree::parse(&html).context(too_long)?;
     Ok(Some(writer::write(&root, base, !is_html)))
 }

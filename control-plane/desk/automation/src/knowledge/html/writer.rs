@@ -2,15 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use desk_platform::markdown::SCHEMES;
+use desk_platform::markdown::{IMAGE_PATH, SCHEMES};
 use desk_platform::words::excerpt;
 use url::{ParseError, Url};
 
 use super::table::{Grid, find_rows, has_headings};
 use super::tree::{Element, Node, is_block, is_one_of};
 
-/// Of all tables together. It is more than an article may have.
-const TABLE_BYTES_MAX: usize = 100_000;
+/// Of all tables together, and of all addresses, which may grow far beyond their HTML. It is more than an article
+/// may have.
+const GROWN_BYTES_MAX: usize = 100_000;
+pub(in crate::knowledge) const LEFT_OUT: &str =
+    "a link or an image is left out, because its address is not http, https or mailto";
 const HIDDEN: &str = "script style title template noscript svg";
 /// Within them, white space and Markdown's characters mean what they do in HTML.
 const STRICT: &str = "p h1 h2 h3 h4 h5 h6 ul ol li dl table blockquote";
@@ -209,6 +212,7 @@ struct Writer<'a> {
     base: Option<&'a Url>,
     notes: BTreeSet<&'static str>,
     table_room: usize,
+    address_room: usize,
 }
 
 impl Writer<'_> {
@@ -320,17 +324,17 @@ impl Writer<'_> {
 
     /// Returns an address as Markdown writes it, unless it is unsafe or leads nowhere.
     fn read_address(&mut self, written: &str) -> Option<String> {
-        if written.is_empty() || written.starts_with('#') {
+        if written.is_empty() || written.starts_with('#') || self.address_room == 0 {
             return None;
         }
         let is_plain = |c: char| c.is_alphanumeric() || "/-_.~%+?=# ".contains(c);
-        let is_own = written.starts_with("/files/images/");
+        let is_own = written.starts_with(IMAGE_PATH);
         let url = match (Url::parse(written), self.base) {
             (Err(_), _) if written.starts_with("//") => Url::parse(&format!("https:{written}")),
             (Err(_), Some(base)) if !is_own => base.join(written),
             (url, _) => url,
         };
-        let address = match url {
+        let address: String = match url {
             Ok(url) if SCHEMES.contains(&url.scheme()) => url.into(),
             Err(ParseError::RelativeUrlWithoutBase) if written.chars().all(is_plain) => {
                 if !is_own && !written.starts_with("/help/") {
@@ -339,10 +343,11 @@ impl Writer<'_> {
                 written.to_owned()
             }
             _ => {
-                self.notes.insert("a link or an image is left out, because its address is not http, https or mailto");
+                self.notes.insert(LEFT_OUT);
                 return None;
             }
         };
+        self.address_room = self.address_room.saturating_sub(address.len());
         let encode = |c: char| match " ()<>|\\\"".contains(c) {
             true => format!("%{:02X}", u32::from(c)),
             false => c.to_string(),
@@ -379,7 +384,8 @@ impl Writer<'_> {
 
     fn write_image(&mut self, output: &mut Output, image: &Element, scope: Scope) {
         let description = excerpt(image.attribute("alt"), usize::MAX);
-        let source = ["src", "data-src"].map(|name| image.attribute(name));
+        // Beside `data-src`, `src` is a placeholder.
+        let source = ["data-src", "src"].map(|name| image.attribute(name));
         let source = source.into_iter().min_by_key(|it| it.is_empty() || it.starts_with("data:"));
         let Some(address) = self.read_address(source.unwrap_or_default()) else {
             return output.push_text(&description, scope);
@@ -390,7 +396,8 @@ impl Writer<'_> {
         }
         // A link without a text could not be seen.
         let path = address.split(['?', '#']).next().unwrap_or_default().trim_end_matches('/');
-        let file = path.rsplit('/').next().unwrap_or_default();
+        let file =
+            path.rsplit('/').next().filter(|_| !path.starts_with(IMAGE_PATH)).unwrap_or_default();
         let label = escape(if description.is_empty() { file } else { &description }, false, true);
         output.push(&format!("![{label}]({address})"));
     }
@@ -459,7 +466,12 @@ fn code_block(element: &Element) -> String {
 
 /// `is_markdown` says that the text outside paragraphs, lists and tables is Markdown.
 pub(super) fn write(root: &Element, base: Option<&Url>, is_markdown: bool) -> Converted {
-    let mut writer = Writer { base, notes: BTreeSet::new(), table_room: TABLE_BYTES_MAX };
+    let mut writer = Writer {
+        base,
+        notes: BTreeSet::new(),
+        table_room: GROWN_BYTES_MAX,
+        address_room: GROWN_BYTES_MAX,
+    };
     let text = writer.block_content(root, Scope { is_verbatim: is_markdown, ..Scope::default() });
     Converted { text, notes: writer.notes }
 }
