@@ -12,6 +12,7 @@ const chinese = createTranslator(catalogueOf("zh"), "zh");
 test("a text that joins several messages is translated in all its parts", () => {
   for (const [english, shown] of [
     ["database", "数据库"],
+    ["provider: it does not answer", "服务商：没有响应"],
     ["line 3: a.b is neither a step nor a variable", "第 3 行：a.b 既不是步骤也不是变量"],
     ["the centre has no queue a: try again", "队列 a 不存在：请重试"],
     ["title must have 1 to 200 characters", "标题：须为 1 到 200 个字符"],
@@ -70,6 +71,14 @@ test("a form's error names its fields by their labels", () => {
   assert.equal(
     shown("menu", "steps.a", "step a: it leads back to itself for ever: change next or closed"),
     "它会无限循环回到自身：请修改“Then go to”或“When closed, go to”",
+  );
+  assert.equal(
+    shown(
+      "flow",
+      "keywords",
+      "keywords is empty, so nothing starts this flow: give it keywords, examples or on",
+    ),
+    "为空，因此该流程不会启动：请设置“Keywords”、“Example questions”或“Begin when”",
   );
 });
 

@@ -44,28 +44,34 @@
   /** Names of products, and the ids of this test's objects. */
   const NAMES = new Set(
     `Voxmesh Desk SQLite WhatsApp Messenger Instagram Telegram Twilio Kannel Shopify Salesforce
-    Tryton Chrome Linux English Bahasa Indonesia Deutsch Espa Fran ais Portugu acme support web
-    mail you`.split(/\s+/),
+    Tryton OpenAPI Chrome Linux English Bahasa Indonesia Deutsch Espa Fran ais Portugu acme
+    acme-line support web mail you`.split(/\s+/),
   );
+  const WORD = /acme-line|[A-Za-z][a-z]{2,}[A-Za-z]*/g;
   const found = new Map();
 
   function scan() {
     const note = (element, text) => {
-      const words = text?.replace(IDENTIFIER, " ").match(/[A-Za-z][a-z]{2,}[A-Za-z]*/g) ?? [];
+      const words = text?.replace(IDENTIFIER, " ").match(WORD) ?? [];
       if (words.some((word) => !NAMES.has(word)) && !element.closest(DATA) && !found.has(text))
         found.set(text, `${location.pathname}${location.search} <${element.localName}> ${text}`);
     };
     note(document.body, document.title);
     for (const element of document.body.querySelectorAll("*")) {
+      // No catalogue loads without scripts, so it has a paragraph for each language.
+      if (element.localName === "noscript" && element.textContent.includes('lang="zh"')) continue;
       for (const name of ["aria-label", "title", "alt"]) note(element, element.getAttribute(name));
       for (const node of element.childNodes) if (node instanceof Text) note(element, node.data);
     }
   }
 
   /** Submits a form as it is, with wrong texts, and with wrong numbers too. */
-  async function provoke(form, values) {
-    form.noValidate = true;
+  async function provoke(formSelector, values) {
     for (const [selector, value] of values) {
+      // A new object's editor is replaced once it is saved.
+      const form = document.querySelector(formSelector);
+      if (!form) return;
+      form.noValidate = true;
       for (const input of form.querySelectorAll(selector)) {
         input.value = value;
         input.dispatchEvent(new Event("input", { bubbles: true }));
@@ -78,7 +84,12 @@
     }
   }
 
-  const TEXTS = ["input.input:is(:not([type]), [type=text], [type=email], [type=tel], [type=password])", `\u0001${"错".repeat(300)}`];
+  let texts = 0;
+  /** Each differs, or a name would be refused as taken before the server sees its form. */
+  const wrongTexts = () => [
+    "input.input:is(:not([type]), [type=text], [type=email], [type=tel], [type=password])",
+    `\u0001${String.fromCodePoint(0x4e00 + texts++).repeat(300)}`,
+  ];
   const NUMBERS = ["[type=number]", "-1"];
 
   async function go(path) {
@@ -99,8 +110,7 @@
       button.click();
       await settle();
       scan();
-      const form = document.querySelector("dialog form:has(.input):not(:has(.destructive))");
-      if (form) await provoke(form, [TEXTS]);
+      await provoke("dialog form:has(.input):not(:has(.destructive))", [wrongTexts()]);
       document.querySelector("dialog")?.close();
       if (location.pathname + location.search !== path) await go(path);
     }
@@ -111,8 +121,7 @@
     await go(path);
     scan();
     const links = [...document.querySelectorAll("a[href^='/']:not([download], [target])")];
-    const editor = document.querySelector(".editor-form");
-    if (editor) await provoke(editor, [TEXTS, NUMBERS]);
+    if (document.querySelector(".editor-form")) await provoke(".editor-form", [wrongTexts(), NUMBERS]);
     else await openDialogs(path);
     return links.map((it) => it.getAttribute("href"));
   }

@@ -80,7 +80,7 @@ fn an_invited_user_sets_a_second_factor_and_a_reset_still_asks_for_it() {
         submit(&page, "new-token", &[("name", "crm")]).await?;
         shows(&page, "Copy it now").await?;
         page.click("dialog header button").await?;
-        shows(&page, r"crm\s+contacts\s+you").await?;
+        shows(&page, r"crm\s+Read contacts\s+you").await?;
         inspect(&page, "desk-tokens").await?;
         go(&page, "/settings").await?;
         click(&page, "Login").await?;

@@ -93,7 +93,8 @@ export function localTime(zones: string[], now: number): string {
     const sorted = zones.toSorted((left, right) => wall(left).localeCompare(wall(right)));
     const times = sorted.map((zone) => formatTime(now, { timeStyle: "short", timeZone: zone }));
     if (times[0] !== times.at(-1)) return `${times[0]} – ${times.at(-1)}`;
-    return zones[0] ? `${times[0]}, ${zones[0].split("/").pop()?.replaceAll("_", " ")}` : "";
+    const named = { hour: "numeric", minute: "2-digit", timeZoneName: "shortGeneric" } as const;
+    return zones[0] ? formatTime(now, { ...named, timeZone: zones[0] }) : "";
   } catch {
     // This browser does not know a zone.
     return zones.join(", ");

@@ -25,9 +25,14 @@ export function NameLoader() {
   return null;
 }
 
+const BUILT_IN: Record<string, string> = {
+  "do_not_call_list/requests": t("Customers' requests"),
+  "test/main": t("Saved tests"),
+};
+
 /** Returns the id of an object that has no name. */
 export const displayName = (kind: string, id?: string | null) =>
-  displayNames.value[`${kind}/${id}`] ?? id ?? "";
+  displayNames.value[`${kind}/${id}`] ?? BUILT_IN[`${kind}/${id}`] ?? id ?? "";
 
 export const queueName = (id?: string | null) => displayName("queue", id);
 

@@ -149,8 +149,12 @@ export function Loaded<T>({
   );
 }
 
-export const DownloadLink = (props: { href: string; children: Children }) => (
-  <a class="button" href={props.href} download>
+export const DownloadLink = (props: {
+  href: string;
+  onClick?: (event: MouseEvent) => void;
+  children: Children;
+}) => (
+  <a class="button" href={props.href} onClick={props.onClick} download>
     <Icon name="save" />
     {props.children}
   </a>

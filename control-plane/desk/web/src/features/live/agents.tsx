@@ -17,7 +17,12 @@ import type { Item } from "voxmesh";
 import { can, type Schemas, userOf, useUserNames } from "../../platform/api";
 import { callerName, duration, initials } from "../../platform/format";
 import { queueName } from "../../platform/names";
-import { iconOf, isCall as isVoicemail, visitorName } from "../../records/conversations/names";
+import {
+  iconOf,
+  isCall as isVoicemail,
+  mediumName,
+  visitorName,
+} from "../../records/conversations/names";
 import {
   callIdOf,
   contactOf,
@@ -139,7 +144,9 @@ function ItemChip({ item, name, isLong, isUpset, now }: ItemChipProps) {
     >
       <Icon name={isCall(item) ? "phone" : "inbox"} kind="small" />
       <bdi class="truncate">
-        {isCall(item) ? name || callerName(customerOf(item)) : item.channel}
+        {isCall(item)
+          ? name || callerName(customerOf(item))
+          : mediumName({ medium: item.channel, channel: item.channel })}
       </bdi>
       {notes.map((note) => note && ` · ${note}`)}
     </a>

@@ -88,6 +88,15 @@ function Erasures() {
   );
 }
 
+/** Shows a user by name, a count in words, and anything else as the id that it is. */
+function Party({ id }: { id: string }) {
+  const name = useUserNames()(id);
+  const count = /^(\d+) (records|rows|messages|changes)$/.exec(id)?.[1];
+  if (count) return <>{t("Records: {0}", count)}</>;
+  if (id === "command") return <>{t("Command line")}</>;
+  return name === id ? <code>{id}</code> : <bdi>{name}</bdi>;
+}
+
 function AuditLog({
   subject,
   onSubject,
@@ -96,11 +105,10 @@ function AuditLog({
   onSubject: (subject: string) => void;
 }) {
   const query = usePages("GET /v1/audit", { about: subject });
-  const nameOf = useUserNames();
   const columns: Columns<Schemas["AuditRow"]> = {
     [`#${t("Row")}`]: (row) => row.seq,
     [t("Date and time")]: (row) => moment(row.at),
-    [t("User")]: (row) => nameOf(row.actor),
+    [t("User")]: (row) => <Party id={row.actor} />,
     [t("IP address")]: (row) => row.client ?? undefined,
     [t("Action")]: (row) => <code>{row.action}</code>,
     [t("Subject|object")]: ({ subject }) =>
@@ -109,7 +117,7 @@ function AuditLog({
           {subject}
         </a>
       ) : (
-        nameOf(subject)
+        subject && <Party id={subject} />
       ),
   };
   return (

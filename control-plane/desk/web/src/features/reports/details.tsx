@@ -7,10 +7,11 @@ import { type Schemas, useQuery, useUserNames } from "../../platform/api";
 import { formatTime, moment, percent, seconds } from "../../platform/format";
 import { presetName } from "../../platform/language/presets";
 import { queueName } from "../../platform/names";
-import { DownloadLink, Loaded } from "../../platform/page";
+import { Loaded } from "../../platform/page";
 import { namesById, useLabels } from "../../records/conversations/labels";
 import { t } from "../settings/language";
 import { useChannelNames } from "./channels";
+import { CsvLink } from "./csv";
 import { countAfterTransfer } from "./figures";
 import { endOf, isText, type Selection, TicketCount, time } from "./tickets";
 
@@ -174,7 +175,7 @@ export function Details({ byTime }: { byTime: Selection }) {
         value={order}
         onChange={setOrder}
       />
-      <DownloadLink href={target("GET /v1/report.csv", selection)}>CSV</DownloadLink>
+      <CsvLink href={target("GET /v1/report.csv", selection)} />
     </>
   );
   const empty = hasText

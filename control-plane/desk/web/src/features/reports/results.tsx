@@ -4,7 +4,8 @@ import type { Schemas } from "../../platform/api";
 import { percent } from "../../platform/format";
 import { t } from "../settings/language";
 import { countAbandoned } from "./figures";
-import { isText, nameOfResult, type Selection, TicketCount } from "./tickets";
+import { nameOfResult } from "./result-names";
+import { isText, type Selection, TicketCount } from "./tickets";
 
 interface Props {
   figures: Schemas["Figures"];

@@ -3,13 +3,14 @@
 import { Button, type Columns, Dialog, dialog, Empty, target, url } from "ui";
 import { ONCE } from "ui/query";
 import { can, type Schemas, useUserNames } from "../../platform/api";
-import { callResultName, DAY_MS, duration, moment, span, startOfDay } from "../../platform/format";
+import { DAY_MS, duration, moment, span, startOfDay } from "../../platform/format";
 import { presetName } from "../../platform/language/presets";
 import { ListTable, usePages } from "../../platform/list";
 import { queueName } from "../../platform/names";
-import { DownloadLink } from "../../platform/page";
 import type { Operations } from "../../schema";
 import { t } from "../settings/language";
+import { CsvLink } from "./csv";
+import { nameOfResult } from "./result-names";
 
 export type Selection = Operations["GET /v1/report"]["params"];
 
@@ -25,18 +26,6 @@ export const endOf = (from: number, { group }: Selection) =>
 export function time(seconds?: number | null) {
   if (seconds == null) return undefined;
   return seconds < 3600 ? duration(seconds * 1000) : span(seconds * 1000);
-}
-
-export function nameOfResult(result: string | null): string {
-  const names: Record<string, string> = {
-    waiting: t("Still waiting"),
-    no_reply: t("Needed no reply"),
-    resolved: t("Resolved"),
-    long_abandoned: t("Abandoned"),
-    short_abandoned: t("Short abandons"),
-    voicemail: t("Voicemail in opening hours"),
-  };
-  return names[result ?? ""] ?? callResultName(result);
 }
 
 function pathOf({ call_id, conversation_id }: Schemas["TicketRow"]) {
@@ -86,7 +75,7 @@ function Tickets({ selection }: { selection: Selection }) {
         />
       </div>
       <footer>
-        <DownloadLink href={target("GET /v1/tickets.csv", selection)}>CSV</DownloadLink>
+        <CsvLink href={target("GET /v1/tickets.csv", selection)} />
       </footer>
     </Dialog>
   );

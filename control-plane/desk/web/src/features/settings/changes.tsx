@@ -9,6 +9,7 @@ import { displayName } from "../../platform/names";
 import { editHref } from "./collection";
 import { isRule } from "./documents";
 import { useAuthors } from "./editor/history";
+import { referenceName } from "./form/sources";
 import { type Message, t } from "./language";
 
 const KINDS: Record<string, [Message, string]> = {
@@ -28,6 +29,29 @@ const KINDS: Record<string, [Message, string]> = {
   centre: ["Skills", "/settings/skills"],
   campaign: ["Campaign", "/campaigns"],
 };
+
+/** The objects that have a page instead of a name. */
+const TITLES: Record<string, Message> = {
+  "centre/settings": "Skills",
+  "engine/embeddings": "The bot's model",
+  "engine/translation": "Translation",
+  "screening/rules": "Rules",
+  "settings/bot": "Bot",
+  "settings/cases": "Case types",
+  "settings/live": "Targets and alerts",
+  "settings/quality": "Scorecard",
+  "settings/security": "Security",
+  "settings/workforce": "Goals, teams and leave",
+  "settings/workspace": "General",
+};
+
+function nameOf(kind: string, name: string) {
+  const title = TITLES[`${kind}/${name}`];
+  if (title) return t(title);
+  if (kind === "pack") return referenceName("language", name);
+  if (kind === "market") return referenceName("country", name);
+  return displayName(kind === "rule" ? "flow" : kind, name);
+}
 
 function hrefOf(kind: string, name: string) {
   if (kind === "settings" && name === "live") return "/live/rules";
@@ -52,7 +76,7 @@ const KindName = (revision: Schemas["Revision"]) =>
 
 function ObjectLink(revision: Schemas["Revision"]) {
   const { kind, name } = useObject(revision);
-  return <a href={hrefOf(kind, name)}>{displayName(kind === "rule" ? "flow" : kind, name)}</a>;
+  return <a href={hrefOf(kind, name)}>{nameOf(kind, name)}</a>;
 }
 
 export function Changes() {

@@ -143,7 +143,10 @@ export function LocalePacks() {
       ]}
       columns={{ [t("Language")]: ({ name }) => languageName(name) }}
       starters={starters}
-      editor={(_, name) => ({ defaults: starters?.find(({ id }) => id === name)?.preset })}
+      editor={(_, name) => ({
+        title: languageName(name),
+        defaults: starters?.find(({ id }) => id === name)?.preset,
+      })}
     />
   );
 }
@@ -163,6 +166,7 @@ export function MarketPacks() {
       ]}
       columns={{ [t("Country")]: ({ name }) => nameOf(name) }}
       starters={byTitle(useStarters("market", nameOf))}
+      editor={(_, name) => ({ title: nameOf(name) })}
     />
   );
 }

@@ -1,25 +1,27 @@
 import { Button, Card, type Columns, dialog, Empty } from "ui";
 import { showSecret } from "../../platform/access/users";
 import { request, type Schemas, type Scope, useQuery, useUserNames } from "../../platform/api";
-import { Check, DangerButton, Field, FormDialog, type Values } from "../../platform/form";
+import { DangerButton, Field, FormDialog, type Values } from "../../platform/form";
 import { moment } from "../../platform/format";
-import { t } from "../../platform/language";
 import { ListTable } from "../../platform/list";
 import { displayName } from "../../platform/names";
 import { checkUnused, NameInput, newId, storeName } from "./editor/naming";
+import { type Message, t } from "./language";
 
-const SCOPES: Scope[] = [
-  "contacts",
-  "edit_contacts",
-  "notes",
-  "conversations",
-  "cases",
-  "recordings",
-  "supervise",
-  "privacy",
-  "minors",
-  "admin",
-];
+const SCOPE_NAMES: Record<Scope, Message> = {
+  phone: "Phone",
+  contacts: "Read contacts",
+  edit_contacts: "Change contacts",
+  notes: "Notes",
+  conversations: "Conversations",
+  cases: "Cases",
+  recordings: "Recordings",
+  supervise: "Supervise",
+  privacy: "Privacy",
+  minors: "Minors",
+  admin: "Administer",
+};
+const SCOPES = (Object.keys(SCOPE_NAMES) as Scope[]).filter((scope) => scope !== "phone");
 
 function TokenDialog({ ids }: { ids: string[] }) {
   const create = async ({ text, has }: Values) => {
@@ -44,7 +46,10 @@ function TokenDialog({ ids }: { ids: string[] }) {
       <fieldset class="row wrap">
         <legend>{t("Scopes")}</legend>
         {SCOPES.map((scope) => (
-          <Check key={scope} label={scope} name={scope} />
+          <label key={scope} class="row check">
+            <input type="checkbox" name={scope} />
+            {t(SCOPE_NAMES[scope])} <code class="muted">{scope}</code>
+          </label>
         ))}
       </fieldset>
     </FormDialog>
@@ -56,7 +61,7 @@ export function Tokens() {
   const nameOf = useUserNames();
   const columns: Columns<Schemas["Token"]> = {
     [t("Name")]: ({ name }) => <b>{displayName("token", name)}</b>,
-    [t("Scopes")]: ({ scopes }) => scopes.join(", "),
+    [t("Scopes")]: ({ scopes }) => scopes.map((scope) => t(SCOPE_NAMES[scope])).join(", "),
     [t("Created by")]: ({ created_by }) => (created_by ? nameOf(created_by) : undefined),
     [t("Last used")]: ({ used_at }) => (used_at ? moment(used_at) : undefined),
     [t("Expires")]: (token) => moment(token.expires_at),

@@ -133,7 +133,8 @@ function Shifts({ roster, days, ...props }: ShiftsProps) {
   };
   const columns: Columns<Schemas["RosterMember"]> = {
     [t("Agent")]: ({ name }) => <bdi>{name}</bdi>,
-    [t("Team")]: ({ team, time_zone }) => team && <span title={time_zone}>{team}</span>,
+    [t("Team")]: ({ team, time_zone }) =>
+      team && <span title={time_zone}>{team === "office" ? t("office|team") : team}</span>,
     ...Object.fromEntries(days.map((day) => [dayName(day), cell(day)])),
   };
   return (

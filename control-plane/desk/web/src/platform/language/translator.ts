@@ -2,8 +2,8 @@
 // The text may join several messages, and what fits no template stays. This is a file of its own,
 // which loads on demand.
 
-/** Returns the label of a key or of a path, such as `steps[0].after_s`. An empty one is left out. */
-export type Labeller = (key: string) => string | undefined;
+/** Returns the label of a key or of a path, such as `steps[0].after_s`. A subject with an empty one is left out. */
+export type Labeller = (key: string, isSubject?: boolean) => string | undefined;
 export type Translate = (text: string, labelOf?: Labeller) => string;
 
 interface Reading {
@@ -42,7 +42,8 @@ export function createTranslator(catalogue: Record<string, string>, language: st
 
   function translateLine(line: string, labelOf: Labeller) {
     const readings = new Map<string, Reading>();
-    const nameOf = (path: string) => labelOf(path) ?? lookUp(path.split(".").at(-1) ?? "") ?? path;
+    const nameOf = (path: string) =>
+      labelOf(path, true) ?? lookUp(path.split(".").at(-1) ?? "") ?? path;
 
     function apply({ literals, translation, source }: (typeof templates)[0], text: string) {
       const match = literals.every((it) => text.includes(it)) && new RegExp(source).exec(text);

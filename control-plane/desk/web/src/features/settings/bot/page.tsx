@@ -2,6 +2,7 @@
 import { Badge, Button, Card, dialog, Status, Table } from "ui";
 import { useParam } from "ui/router";
 import { can, useQuery } from "../../../platform/api";
+import { displayName } from "../../../platform/names";
 import { Count } from "../../../platform/navigation";
 import { Loaded, Page } from "../../../platform/page";
 import { Editor } from "../editor/editor";
@@ -48,7 +49,7 @@ function Tools({
           word={
             channels.length > 1
               ? t("On in {0} channels", channels.length)
-              : t("On in: {0}", channels.join())
+              : t("On in: {0}", displayName("channel", channels[0]))
           }
         />
       ) : (
@@ -91,7 +92,9 @@ function Documents() {
             label={t("Groups of tests")}
             rows={items}
             id={({ name }) => name}
-            columns={{ [t("Name")]: ({ name }) => <a href={testsHref(name)}>{name}</a> }}
+            columns={{
+              [t("Name")]: ({ name }) => <a href={testsHref(name)}>{displayName("test", name)}</a>,
+            }}
           />
         )}
       </Loaded>

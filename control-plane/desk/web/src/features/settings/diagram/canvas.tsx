@@ -126,7 +126,7 @@ export function Canvas({ views, links, selected, onSelect, tools }: CanvasProps)
                     <span class="tile">
                       <Icon name={error ? "alert" : icon} />
                     </span>
-                    <b class="truncate">{name}</b>
+                    <b class="mono truncate">{name}</b>
                     <span class="small muted truncate push">{title}</span>
                   </span>
                   <bdi class="small clamp">{error ?? summary}</bdi>

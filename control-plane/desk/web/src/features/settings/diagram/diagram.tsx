@@ -254,7 +254,7 @@ export function Diagram(props: BodyProps & { grammar: Grammar }) {
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls */}
       <section class="step-form scroll" aria-labelledby="step-title" tabIndex={0}>
         <h2 id="step-title" class="truncate" ref={heading} tabIndex={-1}>
-          {selected ?? t("General")}
+          {selected ? <code>{selected}</code> : t("General")}
         </h2>
         <FormContext value={{ error, steps: { labels, kinds, add } }}>
           <fieldset key={selection.count} class="stack" disabled={isReadOnly}>

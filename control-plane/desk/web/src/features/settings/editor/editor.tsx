@@ -256,7 +256,11 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
   const [typedSecrets, setTypedSecrets] = useState<string[]>([]);
   const named = asNamed(kind);
   const { ids = [] } = opened;
-  const typed = typedName.trim();
+  // The name is stored after the object, so it must not be refused. A pasted one may have tabs.
+  const typed = typedName
+    .replace(/\p{Cc}/gu, " ")
+    .slice(0, NAME_CHARS_MAX)
+    .trim();
   const name = newTitle
     ? typed &&
       (named ? newId(named, typed === proposal ? props.name : typed, ids, props.name) : typed)

@@ -39,9 +39,9 @@ function showPreset({ names }: Pick<FieldProps, "names">, text: string) {
   return PRESET_FIELDS.test(names.join(".")) && presetName(name) !== name ? presetName(name) : text;
 }
 
-export function Options({ of }: { of: Record<string, string> }) {
+export function Options({ of, kind }: { of: Record<string, string>; kind?: string }) {
   return Object.entries(of).map(([value, name]) => (
-    <option key={value} value={value}>
+    <option key={value} class={kind} value={value}>
       {name}
     </option>
   ));
@@ -65,13 +65,14 @@ export function Reference(props: {
   };
   if (!options) return <input class="input" value={value} onChange={choose} {...attributes} />;
   const isObject = ["queue", "calendar", "menu", "mailbox", "step"].includes(source);
-  const missing = isObject ? t("{0} (does not exist)", referenceName(source, value)) : value;
+  const name = referenceName(source, value);
+  const missing = isObject ? t("{0} (does not exist)", name) : name;
   const kinds = Object.entries(source === "step" ? (steps?.kinds ?? {}) : {});
   return (
     <select class="input" value={value} onChange={choose} {...attributes}>
       {(props.empty || !value) && <option value="">{props.empty}</option>}
       {value && !Object.hasOwn(options, value) && <option value={value}>{missing}</option>}
-      <Options of={options} />
+      <Options of={options} kind={source === "step" ? "mono" : undefined} />
       {kinds.length > 0 && (
         <optgroup label={t("New step")}>
           <Options of={Object.fromEntries(kinds.map(([kind, name]) => [NEW_STEP + kind, name]))} />

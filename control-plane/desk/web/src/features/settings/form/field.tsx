@@ -1,8 +1,8 @@
 // Shows any value by its shape: objects, lists and maps here, and the rest by their controls.
 import { useContext, useRef, useState } from "preact/hooks";
 import { Button, type Children } from "ui";
-import { languageName } from "../../../platform/format";
 import { freeId } from "../../../platform/ids";
+import { presetName } from "../../../platform/language/presets";
 import { t } from "../language";
 import {
   AddButton,
@@ -204,6 +204,15 @@ function MapKey(
   );
 }
 
+/** Returns nothing for an entry that has only its key. */
+function titleOf(props: CollectionProps, key: string, value: Json) {
+  const { keySource, keyNames = {}, newKey } = specOf(props);
+  if (newKey) return presetName(asText(asValues(value).title));
+  if (keySource) return referenceName(keySource, key);
+  const message = Object.hasOwn(keyNames, key) && keyNames[key];
+  return message ? t(message) : "";
+}
+
 function MapField(props: CollectionProps) {
   const { shape, path, names, onChange } = props;
   const { key = "Name", item = "Value", control, keySource, newKey: base } = specOf(props);
@@ -231,14 +240,13 @@ function MapField(props: CollectionProps) {
             onRename={(to) => order.current.splice(index, 1, to)}
           />
         );
-        const title = (base && asText(asValues(value).title)) || referenceName(keySource, name);
-        const isOpen =
-          entries.length <= UNFOLDED_MAX || name === "" || Boolean(base && title === name);
+        const title = titleOf(props, name, value);
+        const isOpen = entries.length <= UNFOLDED_MAX || name === "" || Boolean(base && !title);
         return (
           <div key={index} class="entry row">
             {hasMembers(shape.item) ? (
               <Folded
-                title={(keySource === "language" ? languageName(name) : title) || t(key)}
+                title={title || (name ? <code>{name}</code> : t(key))}
                 paths={[own.path]}
                 isOpen={isOpen}
               >
@@ -252,7 +260,7 @@ function MapField(props: CollectionProps) {
               </div>
             )}
             <RemoveButton
-              name={title || t(key)}
+              name={title || (name ? `"${name}"` : t(key))}
               onClick={() => onChange(withKey(values, name, undefined))}
             />
           </div>

@@ -6,9 +6,10 @@ import { ONCE } from "ui/query";
 import { can, useQuery } from "../../../platform/api";
 import { languageName } from "../../../platform/format";
 import { LANGUAGE_CODES, locale } from "../../../platform/language";
-import { presetName } from "../../../platform/language/presets";
+import { presetName, presetOptions } from "../../../platform/language/presets";
 import { displayName, type NameKind, namedOptions, skillName } from "../../../platform/names";
 import { namesById } from "../../../records/conversations/labels";
+import { mediumName } from "../../../records/conversations/names";
 import { t } from "../language";
 import type { Site } from "../telephony/starters";
 import { FormContext } from "./context";
@@ -37,10 +38,17 @@ const FIXED: Partial<Record<Source, () => Record<string, string>>> = {
   language: languageOptions,
   timeZone: () => optionsOf([...new Set(["UTC", ...Intl.supportedValuesOf("timeZone")])]),
   register: () => ({ formal: t("Formal"), informal: t("Informal") }),
-  medium: () => optionsOf(["voice", "chat", "email"]),
+  medium: () => ({ voice: t("Calls"), chat: t("Chat"), email: t("E-mail|medium") }),
   method: () => optionsOf(["GET", "POST", "PUT", "PATCH", "DELETE"]),
 };
 const cached: Record<string, Record<string, string>> = {};
+
+function fixedOptions(source: Source | undefined) {
+  const fixed = source && FIXED[source];
+  if (!fixed) return undefined;
+  cached[source] ??= fixed();
+  return cached[source];
+}
 
 export const useTelephony = (isWanted = true) =>
   useQuery("GET /v1/telephony", isWanted ? {} : null, ONCE);
@@ -52,6 +60,11 @@ const NAMED: Partial<Record<Source, NameKind>> = {
 
 /** Returns the name of the object that a value of a list refers to, or else the value. */
 export function referenceName(source: Source | undefined, id: string) {
+  if (source === "language") return languageName(id);
+  if (source === "outcome") return presetName(id);
+  if (source === "channelKind") return mediumName({ medium: id, channel: id });
+  const fixed = fixedOptions(source);
+  if (fixed) return (Object.hasOwn(fixed, id) && fixed[id]) || id;
   const kind = source && NAMED[source];
   if (kind === "skill") return skillName(id);
   return kind ? displayName(kind, id) : id;
@@ -82,12 +95,11 @@ export function useOptions(source: Source | undefined): Record<string, string> |
     is("do_not_call_list") ? {} : null,
     ONCE,
   ).data;
+  const settings = useQuery("GET /v1/settings", is("outcome") ? {} : null, ONCE).data;
   const { steps } = useContext(FormContext);
-  const fixed = source && FIXED[source];
-  if (fixed) {
-    cached[source] ??= fixed();
-    return cached[source];
-  }
+  const fixed = fixedOptions(source);
+  if (fixed) return fixed;
+  if (settings) return presetOptions(settings.dispositions);
   if (owners) return namesById(owners);
   if (articles) return byName(Object.entries(articles.titles));
   if (caseTypes)
@@ -110,7 +122,8 @@ export function useOptions(source: Source | undefined): Record<string, string> |
   };
   const list = source && lists[source];
   const kind = source && NAMED[source];
-  return list && (kind ? namedOptions(kind, list) : optionsOf(list));
+  if (list && kind) return namedOptions(kind, list);
+  return list && Object.fromEntries(list.map((id) => [id, referenceName(source, id)]));
 }
 
 /** Returns the URLs at which desk takes what the steps of a menu send. */

@@ -37,13 +37,13 @@ export function reword(
   const label = findSpec(names)?.label;
   const capitalize = (text: string) => text.replace(/^./, (first) => first.toUpperCase());
   if (translateText) {
-    const labelOf = (subject: string) => {
+    const labelOf = (subject: string, isSubject?: boolean) => {
       const key =
         subject
           .replace(/\[\d+\]/g, "")
           .split(".")
           .at(-1) ?? "";
-      if (subject.replace(/\[(\d+)\]/g, ".$1") === path) return "";
+      if (isSubject && subject.replace(/\[(\d+)\]/g, ".$1") === path) return "";
       const spec = findSpec([...object.names, key]);
       return spec && translate(spec.label);
     };

@@ -8,6 +8,7 @@ import { namesById, useLabels } from "../../../records/conversations/labels";
 import { inOneLanguage } from "../diagram/flow";
 import { findChoice, findSpec } from "../form/fields";
 import { asText, asTexts, asValues, type Json, type Values } from "../form/shape";
+import { referenceName } from "../form/sources";
 import { t } from "../language";
 import { readSteps } from "./steps";
 
@@ -29,6 +30,7 @@ export function useRuleSummary() {
     if (typeof value === "boolean") return value ? t("Yes") : t("No");
     if (key === "agent") return nameOf(asText(value));
     if (key === "queue" || key === "channel") return displayName(key, asText(value));
+    if (key === "medium") return referenceName("channelKind", asText(value));
     if (key !== "label") return choiceName(["filter", key], value);
     return asText(value)
       .split(",")

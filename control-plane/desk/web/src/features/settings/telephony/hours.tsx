@@ -5,7 +5,7 @@ import { ONCE } from "ui/query";
 import { can, refreshOperations, useQuery } from "../../../platform/api";
 import { type Values as Entered, Field, FormDialog } from "../../../platform/form";
 import { DAY_MS, timeZone } from "../../../platform/format";
-import { displayName, displayNames, queueName } from "../../../platform/names";
+import { displayName, queueName } from "../../../platform/names";
 import { Collection } from "../collection";
 import { backendOf } from "../editor/backends";
 import { convert } from "../editor/draft";
@@ -67,6 +67,11 @@ function ClosingDialog({ name, text, values, version, used_by }: TelephonyObject
   );
 }
 
+function userName(key: string) {
+  const [kind = "", id] = key.split("/");
+  return kind === "queue" || kind === "menu" ? displayName(kind, id) : t("Case types");
+}
+
 export function HoursPage() {
   const list = useTelephonyList();
   const queues = useQueuesWithoutHours();
@@ -89,7 +94,7 @@ export function HoursPage() {
         [t("Weekly hours")]: ({ values }) => describeWeek(asText(values.hours)) || t("Always open"),
         [t("Time zone")]: ({ values }) => asText(values.time_zone),
         [t("Used by")]: ({ used_by }) =>
-          used_by?.map((key) => displayNames.value[key] ?? key.split("/")[1]).join(", ") || (
+          used_by?.map((key) => userName(key)).join(", ") || (
             <Status tone="warn" word={t("Not used")} />
           ),
         ...list.setColumn,

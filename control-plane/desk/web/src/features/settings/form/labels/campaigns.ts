@@ -33,6 +33,7 @@ export const CAMPAIGNS: Specs = {
     label: "What each outcome does",
     hint: "A built-in outcome that you remove gets its usual action.",
     key: "Outcome",
+    keySource: "outcome",
     item: "Action",
   },
   lines: "Most calls at once",
@@ -69,6 +70,7 @@ export const CAMPAIGNS: Specs = {
   teams: {
     label: "Teams",
     hint: "An agent belongs to the first team, by name, whose skill the agent has.",
+    keyNames: { office: "office|team" },
   },
   shifts: { label: "Shifts", example: "8-12 13-17" },
   hours_max: "Most hours a week",

@@ -18,6 +18,7 @@ export const PACKS: Specs = {
     label: "Required phrases",
     item: "Phrases",
     hint: "The agent must use one phrase of each entry.",
+    keyNames: { greeting: "Greeting", closing: "Closing", recording_notice: "Recording notice" },
   },
   forbidden: "Forbidden phrases",
   vocabulary: { label: "Vocabulary", key: "Word", item: "Mistaken for" },

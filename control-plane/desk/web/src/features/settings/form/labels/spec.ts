@@ -5,7 +5,7 @@ import type { Values } from "../shape";
 export type Source =
   | ("queue" | "calendar" | "menu" | "skill" | "mailbox" | "event" | "caseType" | "user" | "step")
   | ("country" | "language" | "timeZone" | "register" | "medium" | "method")
-  | ("owner" | "channel" | "channelKind" | "flow" | "article" | "do_not_call_list");
+  | ("owner" | "channel" | "channelKind" | "flow" | "article" | "do_not_call_list" | "outcome");
 
 export interface Spec {
   label: Message;
@@ -29,6 +29,8 @@ export interface Spec {
   key?: Message;
   item?: Message;
   keySource?: Source;
+  /** Of a map: the names of the keys that presets have. */
+  keyNames?: Record<string, Message>;
   /** Of a map whose entries have a title: what the key of a new one begins with. */
   newKey?: string;
 }
