@@ -68,7 +68,7 @@ export const LAYOUTS: Record<string, Layout> = {
     ["Calls", "reconnect_dropped_calls vip_priority_s last_agent_days survey"],
     ["Call-backs", "callback_hours callback_grace_minutes callback_days callback_needs_open_queue"],
     ["E-mail to users", "mail_notifications notification_channel"],
-    ["Privacy", "transcribe_waiting mask_ibans detect_sentiment retention"],
+    ["Privacy", "transcribe_waiting mask_ibans detect_sentiment allow_remote_sentiment retention"],
   ],
   bot: [
     ["General", "model"],

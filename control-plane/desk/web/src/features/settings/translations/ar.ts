@@ -913,8 +913,11 @@ export const catalogue: typeof es = {
   "The bot's model": "نموذج البوت",
   "The bot's model is missing, so the bot compares only words and misses many questions.":
     "نموذج البوت غير موجود، لذا يقارن الكلمات فقط وتفوته أسئلة كثيرة.",
-  "The bot's model, or else the chat model, judges only what adult customers say or write. Turning it off deletes the results.":
-    "يقيّم نموذج البوت، وإلا فنموذج المحادثة، ما يقوله العملاء البالغون أو يكتبونه فقط. إيقافه يحذف النتائج.",
+  "The bot's model judges only what adult customers say or write. Turning it off deletes the results.":
+    "يقيّم نموذج البوت ما يقوله العملاء البالغون أو يكتبونه فقط. إيقافه يحذف النتائج.",
+  "Let a model server notice upset customers": "السماح لخادم نماذج بملاحظة العملاء المستائين",
+  "Without the bot's model, it receives all that customers say and write.":
+    "عند غياب نموذج البوت، يتلقى كل ما يقوله العملاء ويكتبونه.",
   "The built-in packs apply": "تُطبَّق الحزم المضمّنة",
   "The caller ID fails STIR/SHAKEN": "معرّف المتصل لا يجتاز STIR/SHAKEN",
   "The caller ID is no valid number": "معرّف المتصل ليس رقمًا صالحًا",

@@ -943,8 +943,12 @@ export const catalogue: typeof es = {
   "The bot's model": "Modell des Bots",
   "The bot's model is missing, so the bot compares only words and misses many questions.":
     "Das Modell des Bots fehlt. Er vergleicht daher nur Wörter und versteht viele Fragen nicht.",
-  "The bot's model, or else the chat model, judges only what adult customers say or write. Turning it off deletes the results.":
-    "Das Modell des Bots oder sonst das Chatmodell beurteilt nur, was erwachsene Kunden sagen oder schreiben. Das Ausschalten löscht die Ergebnisse.",
+  "The bot's model judges only what adult customers say or write. Turning it off deletes the results.":
+    "Das Modell des Bots beurteilt nur, was erwachsene Kunden sagen oder schreiben. Das Ausschalten löscht die Ergebnisse.",
+  "Let a model server notice upset customers":
+    "Einen Modellserver verärgerte Kunden erkennen lassen",
+  "Without the bot's model, it receives all that customers say and write.":
+    "Ohne das Modell des Bots erhält er alles, was Kunden sagen und schreiben.",
   "The built-in packs apply": "Es gelten die integrierten Pakete",
   "The caller ID fails STIR/SHAKEN": "Die Anruferkennung besteht STIR/SHAKEN nicht",
   "The caller ID is no valid number": "Die Anruferkennung ist keine gültige Nummer",

@@ -939,8 +939,12 @@ export const catalogue = {
   "The bot's model": "Modelo del bot",
   "The bot's model is missing, so the bot compares only words and misses many questions.":
     "Falta el modelo del bot, así que solo compara palabras y no entiende muchas preguntas.",
-  "The bot's model, or else the chat model, judges only what adult customers say or write. Turning it off deletes the results.":
-    "El modelo del bot o, en su defecto, el modelo de chat evalúa solo lo que dicen o escriben los clientes adultos. Al desactivarlo se borran los resultados.",
+  "The bot's model judges only what adult customers say or write. Turning it off deletes the results.":
+    "El modelo del bot solo evalúa lo que dicen o escriben los clientes adultos. Al desactivarlo se borran los resultados.",
+  "Let a model server notice upset customers":
+    "Permitir que un servidor de modelos detecte clientes molestos",
+  "Without the bot's model, it receives all that customers say and write.":
+    "Sin el modelo del bot, recibe todo lo que dicen y escriben los clientes.",
   "The built-in packs apply": "Se aplican los paquetes incluidos",
   "The caller ID fails STIR/SHAKEN": "El identificador no supera STIR/SHAKEN",
   "The caller ID is no valid number": "El identificador no es un número válido",

@@ -947,8 +947,12 @@ export const catalogue: typeof es = {
   "The bot's model": "Modèle du bot",
   "The bot's model is missing, so the bot compares only words and misses many questions.":
     "Le modèle du bot est absent : il ne compare que les mots et manque de nombreuses questions.",
-  "The bot's model, or else the chat model, judges only what adult customers say or write. Turning it off deletes the results.":
-    "Le modèle du bot, ou à défaut le modèle de chat, évalue seulement ce que disent ou écrivent les clients majeurs. La désactivation supprime les résultats.",
+  "The bot's model judges only what adult customers say or write. Turning it off deletes the results.":
+    "Le modèle du bot n’évalue que ce que disent ou écrivent les clients adultes. La désactivation supprime les résultats.",
+  "Let a model server notice upset customers":
+    "Laisser un serveur de modèles repérer les clients mécontents",
+  "Without the bot's model, it receives all that customers say and write.":
+    "Sans le modèle du bot, il reçoit tout ce que les clients disent et écrivent.",
   "The built-in packs apply": "Les packs intégrés s’appliquent",
   "The caller ID fails STIR/SHAKEN": "Le numéro présenté échoue à STIR/SHAKEN",
   "The caller ID is no valid number": "Le numéro présenté n’est pas valide",

@@ -933,8 +933,12 @@ export const catalogue: typeof es = {
   "The bot's model": "Model bot",
   "The bot's model is missing, so the bot compares only words and misses many questions.":
     "Model bot belum ada, jadi bot hanya membandingkan kata dan melewatkan banyak pertanyaan.",
-  "The bot's model, or else the chat model, judges only what adult customers say or write. Turning it off deletes the results.":
-    "Model bot, atau model chat jika tidak ada, hanya menilai ucapan atau tulisan pelanggan dewasa. Menonaktifkannya akan menghapus hasilnya.",
+  "The bot's model judges only what adult customers say or write. Turning it off deletes the results.":
+    "Model bot hanya menilai ucapan atau tulisan pelanggan dewasa. Menonaktifkannya akan menghapus hasilnya.",
+  "Let a model server notice upset customers":
+    "Izinkan server model mengenali pelanggan yang kesal",
+  "Without the bot's model, it receives all that customers say and write.":
+    "Tanpa model bot, server ini menerima semua ucapan dan tulisan pelanggan.",
   "The built-in packs apply": "Paket bawaan berlaku",
   "The caller ID fails STIR/SHAKEN": "ID penelepon gagal STIR/SHAKEN",
   "The caller ID is no valid number": "ID penelepon bukan nomor yang valid",

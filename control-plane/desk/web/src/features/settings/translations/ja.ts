@@ -922,8 +922,11 @@ export const catalogue: typeof es = {
   "The bot's model": "ボットのモデル",
   "The bot's model is missing, so the bot compares only words and misses many questions.":
     "ボットのモデルがないため、単語だけを比較しており、多くの質問を理解できません。",
-  "The bot's model, or else the chat model, judges only what adult customers say or write. Turning it off deletes the results.":
-    "ボットのモデル（なければチャットモデル）が、成人の顧客の発言と文章だけを判定します。オフにすると結果は削除されます。",
+  "The bot's model judges only what adult customers say or write. Turning it off deletes the results.":
+    "ボットのモデルは、成人のお客様の発言と文章だけを判定します。オフにすると結果は削除されます。",
+  "Let a model server notice upset customers": "モデルサーバーによるお客様の不満の検知を許可する",
+  "Without the bot's model, it receives all that customers say and write.":
+    "ボットのモデルがない場合、お客様の発言と文章がすべて送信されます。",
   "The built-in packs apply": "組み込みのパックが適用されます",
   "The caller ID fails STIR/SHAKEN": "発信者番号がSTIR/SHAKENの検証に失敗した",
   "The caller ID is no valid number": "発信者番号が有効な番号ではない",

@@ -941,8 +941,12 @@ export const catalogue: typeof es = {
   "The bot's model": "Modelo do bot",
   "The bot's model is missing, so the bot compares only words and misses many questions.":
     "Falta o modelo do bot, então ele só compara palavras e não entende muitas perguntas.",
-  "The bot's model, or else the chat model, judges only what adult customers say or write. Turning it off deletes the results.":
-    "O modelo do bot ou, na falta dele, o modelo de chat avalia apenas o que os clientes adultos dizem ou escrevem. Desativar exclui os resultados.",
+  "The bot's model judges only what adult customers say or write. Turning it off deletes the results.":
+    "O modelo do bot avalia apenas o que clientes adultos dizem ou escrevem. Desativar exclui os resultados.",
+  "Let a model server notice upset customers":
+    "Permitir que um servidor de modelos detecte clientes irritados",
+  "Without the bot's model, it receives all that customers say and write.":
+    "Sem o modelo do bot, ele recebe tudo o que os clientes dizem e escrevem.",
   "The built-in packs apply": "Valem os pacotes integrados",
   "The caller ID fails STIR/SHAKEN": "O número de origem falha no STIR/SHAKEN",
   "The caller ID is no valid number": "O número de origem não é válido",

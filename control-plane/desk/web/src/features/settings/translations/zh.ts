@@ -900,8 +900,11 @@ export const catalogue: typeof es = {
   "The bot's model": "机器人模型",
   "The bot's model is missing, so the bot compares only words and misses many questions.":
     "缺少机器人模型，机器人只能按字词匹配，很多问题无法理解。",
-  "The bot's model, or else the chat model, judges only what adult customers say or write. Turning it off deletes the results.":
-    "由机器人的模型（没有时由对话模型）判断，且只判断成年客户所说或所写的内容。关闭后会删除已有结果。",
+  "The bot's model judges only what adult customers say or write. Turning it off deletes the results.":
+    "机器人模型只判断成年客户所说或所写的内容。关闭后会删除判断结果。",
+  "Let a model server notice upset customers": "允许模型服务器识别不满的客户",
+  "Without the bot's model, it receives all that customers say and write.":
+    "没有机器人模型时，客户所说和所写的全部内容都会发送给它。",
   "The built-in packs apply": "正在使用内置语言包",
   "The caller ID fails STIR/SHAKEN": "主叫号码未通过 STIR/SHAKEN 验证",
   "The caller ID is no valid number": "主叫号码无效",

@@ -18,7 +18,11 @@ export const SETTINGS: Specs = {
   mask_ibans: { label: "Mask IBANs in messages and notes", hint: "What is masked is lost." },
   detect_sentiment: {
     label: "Notice upset customers",
-    hint: "The bot's model, or else the chat model, judges only what adult customers say or write. Turning it off deletes the results.",
+    hint: "The bot's model judges only what adult customers say or write. Turning it off deletes the results.",
+  },
+  allow_remote_sentiment: {
+    label: "Let a model server notice upset customers",
+    hint: "Without the bot's model, it receives all that customers say and write.",
   },
   mail_notifications: "Send an e-mail about unread notifications",
   notification_channel: {
