@@ -12,6 +12,7 @@ on_both!(
     exports_keep_the_id_and_add_the_name,
     rules_run_in_the_order_of_their_current_names,
     a_file_of_users_names_skills_as_people_do,
+    a_file_with_skills_leaves_users_in_their_queues,
     a_case_has_a_status_in_any_script,
     the_preview_has_whole_days_and_the_next_dates_of_holidays,
 );
@@ -86,6 +87,19 @@ async fn a_file_of_users_names_skills_as_people_do(site: Site) {
     let users = site.api.items("/v1/users").await;
     let user = users.iter().find(|user| user["name"] == "坐席").unwrap();
     assert_eq!(user["rights"]["skills"], json!({ "skill-1": 80, "billing": 1 }));
+}
+
+async fn a_file_with_skills_leaves_users_in_their_queues(site: Site) {
+    let import = async |skills: &str| {
+        let file = format!("name,email,skills\nAgent,one@example.com,{skills}\n");
+        site.api.send_bytes("POST /v1/user-imports", file.into()).await.ok();
+        let users = site.api.items("/v1/users").await;
+        let user = users.iter().find(|user| user["email"] == "one@example.com").unwrap();
+        user["rights"]["skills"].clone()
+    };
+    assert_eq!(import("queue.returns、billing").await, json!({ "queue.returns": 1, "billing": 1 }));
+    assert_eq!(import("lang.de").await, json!({ "queue.returns": 1, "lang.de": 1 }));
+    assert_eq!(import("queue.sales").await, json!({ "queue.sales": 1 }));
 }
 
 async fn a_case_has_a_status_in_any_script(site: Site) {

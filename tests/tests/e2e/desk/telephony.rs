@@ -229,7 +229,7 @@ async fn what_is_used_cannot_be_deleted(api: &Api, desk: &Desk) -> Result<()> {
     expect(delete(api, "queue/sales").await?, 409, "menu acme-sales")?;
     expect(delete(api, "calendar/office").await?, 409, "menu acme-sales")?;
     expect(delete(api, "menu/acme-sales").await?, 409, "IN_USE")?;
-    expect(delete(api, "queue/b").await?, 200, "")?;
+    a_queue_stays_until_its_rule_and_its_macro_are_gone(api).await?;
     expect(delete(api, "queue/b").await?, 404, "")?;
 
     let token = desk.run("token lead --scopes supervise").await?.trim().to_owned();
@@ -238,6 +238,23 @@ async fn what_is_used_cannot_be_deleted(api: &Api, desk: &Desk) -> Result<()> {
     expect(delete(&supervisor, "queue/c").await?, 403, "")?;
     expect(put(&supervisor, "queue/c", "", None).await?, 403, "")?;
     save(&supervisor, "calendar/office", "time_zone = 'UTC'").await
+}
+
+async fn a_queue_stays_until_its_rule_and_its_macro_are_gone(api: &Api) -> Result<()> {
+    let rule = "on = 'message.received'\nsteps.start.change.queue = 'b'";
+    api.send("PUT /v1/documents/flow/returns", &json!({ "text": rule })).await?;
+    let actions = json!({ "queue": "b" });
+    let reply = json!({ "title": "Pass", "text": "Wait.", "purpose": "reply", "actions": actions });
+    api.send("PUT /v1/articles/pass/en", &reply).await?;
+    api.send("PUT /v1/names/queue/b", &json!({ "name": "售后" })).await?;
+    api.send("PUT /v1/names/flow/returns", &json!({ "name": "退货" })).await?;
+    for part in ["IN_USE", "queue 售后 is used by", "rule 退货", "macro Pass"] {
+        expect(delete(api, "queue/b").await?, 409, part)?;
+    }
+    api.send("DELETE /v1/documents/flow/returns", &Value::Null).await?;
+    expect(delete(api, "queue/b").await?, 409, "is used by macro Pass")?;
+    api.send("DELETE /v1/articles/pass/en", &Value::Null).await?;
+    expect(delete(api, "queue/b").await?, 200, "")
 }
 
 /// Writes the text of a revision; 0 is the newest.

@@ -62,9 +62,10 @@ async fn manage_users(page: &Page) -> Result<()> {
     go(page, "/settings").await?;
     click(page, "New user").await?;
     click(page, "Add a skill").await?;
-    fill(page, "dialog [list=skills]", "lang.es").await?;
+    fill(page, "dialog [list=skills]", "Spanish").await?;
     submit(page, "new-user", &[("name", "Night shift"), ("email", "night@example.com")]).await?;
-    shows(page, "Night shift.*lang.es").await
+    shows(page, "Night shift.*Spanish 1").await?;
+    page.wait_for("(await (await fetch('/v1/users')).text()).includes('\"lang.es\":1')").await
 }
 
 async fn import_and_merge(page: &Page, contact: &str) -> Result<()> {

@@ -16,6 +16,8 @@ use crate::roles::{Role, Scope};
 use crate::store::{Db, args};
 use crate::{Desk, journal};
 
+/// The members of a queue have a skill of this prefix and the queue's id.
+pub const MEMBER_SKILL_PREFIX: &str = "queue.";
 const USERS_MAX: i64 = 20_000;
 /// Skills and prefixes go into a token of at most 4 KiB.
 const CLAIMS_BYTES_MAX: usize = 2_400;

@@ -1,7 +1,9 @@
 //! The columns of a file of users, and what a row makes of a user.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context as _, Result, anyhow, ensure};
-use desk_platform::access::users::{Rights, User, UserInput};
+use desk_platform::access::users::{MEMBER_SKILL_PREFIX, Rights, User, UserInput};
 use desk_platform::error::read_email;
 use desk_platform::names::Names;
 use desk_platform::roles::Role;
@@ -138,6 +140,21 @@ fn read_skill(text: &str, names: &Names) -> Result<(String, u32)> {
     Ok((id.to_owned(), level))
 }
 
+/// Keeps the user's queues unless the row names one, because the pages do not show them as skills.
+fn read_skills(
+    row: &Row<'_, UserField>,
+    old: BTreeMap<String, u32>,
+    names: &Names,
+) -> Result<BTreeMap<String, u32>> {
+    let given: Option<BTreeMap<String, u32>> =
+        read_list(row, UserField::Skills, |text| read_skill(text, names))?;
+    let Some(mut skills) = given else { return Ok(old) };
+    if !skills.keys().any(|skill| skill.starts_with(MEMBER_SKILL_PREFIX)) {
+        skills.extend(old.into_iter().filter(|(skill, _)| skill.starts_with(MEMBER_SKILL_PREFIX)));
+    }
+    Ok(skills)
+}
+
 fn read_switch(row: &Row<'_, UserField>, field: UserField, name: &str) -> Result<Option<bool>> {
     let read = |cell: &str| {
         let key = letters(cell);
@@ -179,8 +196,7 @@ pub(super) fn read_user(
     let is_outsourced = read_switch(row, UserField::Outsourced, "outsourced")?;
     let rights = Rights {
         roles: read_list(row, UserField::Roles, read_role)?.unwrap_or_else(|| old.roles.clone()),
-        skills: read_list(row, UserField::Skills, |text| read_skill(text, skills))?
-            .unwrap_or(old.skills),
+        skills: read_skills(row, old.skills, skills)?,
         dial: read_list(row, UserField::Dial, read_prefix)?.unwrap_or(old.dial),
         is_outsourced: is_outsourced.unwrap_or(old.is_outsourced),
         is_disabled: is_disabled.unwrap_or(old.is_disabled),

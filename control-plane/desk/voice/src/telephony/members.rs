@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use desk_platform::access::users::{User, UserInput};
+use desk_platform::access::users::{MEMBER_SKILL_PREFIX, User, UserInput};
 use desk_platform::audit;
 use desk_platform::error::{invalid, not_found};
 use desk_platform::http::{Api, Context, Done, Id};
@@ -18,8 +18,6 @@ use super::content::{Content, Kind};
 use super::snapshot::Snapshot;
 use super::write::{Edit, version_of};
 
-const SKILL_PREFIX: &str = "queue.";
-
 pub(super) fn routes(api: &mut Api) {
     let summary = "Choose the agents who answer a queue, besides those of its steps with skills";
     api.route("PUT /v1/queues/{id}/members", Scope::Admin, summary, put);
@@ -33,9 +31,14 @@ struct QueueMembers {
 }
 
 async fn put(cx: Context, Id { id }: Id, QueueMembers { members }: QueueMembers) -> Result<Done> {
-    let skill = format!("{SKILL_PREFIX}{id}");
-    let edits = plan(&Snapshot::fetch(&cx).await?, &id, &skill, !members.is_empty())?;
-    // The users come first, so that the queue never waits for a skill that nobody has.
+    let skill = format!("{MEMBER_SKILL_PREFIX}{id}");
+    let mut edits = plan(&Snapshot::fetch(&cx).await?, &id, &skill, !members.is_empty())?;
+    // The step must never ask for a skill that nobody has, so it is removed first and added last.
+    if members.is_empty() {
+        for edit in std::mem::take(&mut edits) {
+            edit.save(&cx).await?;
+        }
+    }
     let mut db = cx.store.write().await?;
     db.lock("accounts").await?;
     let users = User::all(&mut db).await?;
@@ -69,7 +72,7 @@ fn plan(snapshot: &Snapshot, id: &str, skill: &str, has_members: bool) -> Result
     else {
         return Err(not_found("queue"));
     };
-    let bytes_max = USER_BYTES_MAX - SKILL_PREFIX.len();
+    let bytes_max = USER_BYTES_MAX - MEMBER_SKILL_PREFIX.len();
     let why = format!("is too long for a queue with members: it may have {bytes_max} characters");
     ensure!(id.len() <= bytes_max, invalid("id", why));
     if has_members {
