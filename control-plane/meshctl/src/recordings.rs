@@ -140,21 +140,25 @@ pub(crate) async fn erase(mesh: &Mesh, calls: &BTreeSet<String>, dry_run: bool) 
     outcome.map(|()| count)
 }
 
-/// Leaves out the store that `up` has prepared on another host, as long as no app records there.
+/// Leaves out the store that `up` has prepared if this user cannot read it here, as long as no app records there.
 async fn list_domains(mesh: &Mesh) -> Result<Vec<Domain>> {
     let ask = async |channel, request| AppsClient::new(channel).list_domains(request).await;
     let mut domains = mesh.call(ListRequest::default(), ask).await?.domains;
-    let is_elsewhere = |it: &Domain| {
+    let is_unreadable = |it: &Domain| {
         it.domain_id.ends_with("-recordings")
             && it.place.starts_with('/')
             && it.place.ends_with("/recordings")
-            && !Path::new(&it.place).is_dir()
+            && Path::new(&it.place).read_dir().is_err()
     };
-    if domains.iter().any(is_elsewhere)
+    if domains.iter().any(is_unreadable)
         && let Ok(apps) = meshctl_client::apps::list(mesh).await
     {
-        domains
-            .retain(|it| !is_elsewhere(it) || apps.iter().any(|app| app.domain_id == it.domain_id));
+        let is_left_out =
+            |it: &Domain| is_unreadable(it) && apps.iter().all(|app| app.domain_id != it.domain_id);
+        for Domain { place, .. } in domains.iter().filter(|it| is_left_out(it)) {
+            note(&format!("{place} is left out: it cannot be read here, and no app records there"));
+        }
+        domains.retain(|it| !is_left_out(it));
     }
     Ok(domains)
 }

@@ -193,6 +193,7 @@ fn wipe(layout: &Layout) -> Result<()> {
             .try_for_each(|path| remove(path))?;
     }
     let _is_mounted = fs::remove_dir(recovery::home(layout));
+    let _has_recordings = fs::remove_dir(layout.default_recordings());
     let of_role = |role| [layout.config(role), layout.environment_file(role)];
     let own = [
         DROP_IN.into(),
