@@ -103,6 +103,8 @@ pub struct Settings {
     #[serde(skip_serializing)]
     pub detect_sentiment: bool,
     #[serde(skip_serializing)]
+    pub allow_remote_sentiment: bool,
+    #[serde(skip_serializing)]
     pub mail_notifications: bool,
     #[serde(skip_serializing)]
     pub notification_channel: String,

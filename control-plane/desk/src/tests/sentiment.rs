@@ -19,6 +19,7 @@ on_both!(
 );
 
 const ANGRY: &str = "This is outrageous";
+const ALLOW_REMOTE: &str = "allow_remote_sentiment = true";
 
 fn chat(request: &str, _: &[String]) -> (u16, Value) {
     let text = body_of(request)["messages"][1]["content"].to_string();
@@ -39,7 +40,12 @@ async fn with_chat(site: &Site) -> (Site, Log) {
     );
     let site = site.sibling(&|text| text + &engines).await;
     prepare(&site).await;
+    site.put("settings/workspace", ALLOW_REMOTE, None).await.ok();
     (site, log)
+}
+
+async fn count_jobs(site: &Site) -> usize {
+    site.rows("job").await.iter().filter(|job| job["kind"] == "judge_sentiment").count()
 }
 
 impl Site {
@@ -143,7 +149,8 @@ async fn a_caller_is_shown_in_live_until_the_switch_is_turned_off(site: Site) {
     assert_eq!(site.api.get(&format!("/v1/calls/{id}/transcript")).await["sentiment"], "negative");
     assert_eq!(site.sentiment_after(1, ANGRY).await, "negative");
 
-    site.put("settings/workspace", "detect_sentiment = false", None).await.ok();
+    let settings = format!("{ALLOW_REMOTE}\ndetect_sentiment = false");
+    site.put("settings/workspace", &settings, None).await.ok();
     assert_eq!(say(Speaker::Customer, "Quite outrageous").await, Value::Null);
     assert_eq!(site.sentiment_after(1, ANGRY).await, Value::Null);
     assert_eq!(site.api.get("/v1/live").await["upset_calls"], json!([]));
@@ -151,17 +158,31 @@ async fn a_caller_is_shown_in_live_until_the_switch_is_turned_off(site: Site) {
 
 async fn a_failing_model_delays_no_message_and_leaves_no_jobs(site: Site) {
     let (site, _) = with_chat(&site).await;
-    let jobs = async || {
-        site.rows("job").await.iter().filter(|job| job["kind"] == "judge_sentiment").count()
-    };
     for _ in 0..3 {
         assert_eq!(site.sentiment_after(1, "A riddle").await, Value::Null);
     }
     assert_eq!(site.conversation(&site.newest_conversation().await).await["received"], 3);
-    assert_eq!(jobs().await, 1);
+    assert_eq!(count_jobs(&site).await, 1);
     advance_clock(HOUR);
     site.run_jobs(now()).await;
-    assert_eq!(jobs().await, 0);
+    assert_eq!(count_jobs(&site).await, 0);
+}
+
+#[tokio::test]
+async fn by_default_the_built_in_model_judges_and_no_server_does() {
+    let (url, log) = mock(chat).await;
+    let server = format!("url = '{url}'\nmodel = 'm'\n");
+    let servers = format!("[engines.embeddings]\n{server}[engines.chat]\n{server}");
+    let plain = Site::start(false).await;
+    let remote = plain.sibling(&|text| text + &servers).await;
+    prepare(&remote).await;
+    assert_eq!(remote.sentiment_after(1, ANGRY).await, Value::Null);
+    assert!(!log.lock().unwrap().concat().contains("outrageous"));
+    assert_eq!(count_jobs(&remote).await, 0);
+
+    let local = plain.sibling(&|text| text + "[engines.embeddings]\npath = 'absent'\n").await;
+    local.deliver("api", &Text::new(ANGRY), false).await.ok();
+    assert_eq!(count_jobs(&local).await, 1);
 }
 
 /// Stands for a model that knows no meanings: it counts the words, in 64 groups.
@@ -184,6 +205,7 @@ async fn the_classifier_is_fitted_to_any_embedding_model_which_reads_the_example
     let plain = Site::start(false).await;
     let site = plain.sibling(&|text| text + &engine).await;
     prepare(&site).await;
+    site.put("settings/workspace", ALLOW_REMOTE, None).await.ok();
     let angry = "I am extremely\ndisappointed with your service. \
         Worst company I have ever dealt with. What a joke.";
     let mail =

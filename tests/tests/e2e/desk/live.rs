@@ -112,6 +112,8 @@ async fn add_channels(desk: &mut Desk) -> Result<MailServer> {
 async fn add_chat_model(desk: &Desk) -> Result<()> {
     let engine = format!("[engines.chat]\nurl = 'http://{CHAT_MODEL}'\nmodel = 'any'\n");
     desk.edit("desk.toml", |text| text + &engine)?;
+    let allow = |text: String| text.replace("sentiment = false", "sentiment = true");
+    desk.put("settings workspace", "workspace", "", allow).await?;
     serve_http(CHAT_MODEL, |request| {
         let content = if request.contains("has not arrived") { "negative" } else { "neutral" };
         let answer = json!({ "choices": [{ "message": { "content": content } }] });

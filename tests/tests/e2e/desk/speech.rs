@@ -284,6 +284,8 @@ fn an_agent_reads_the_call_and_a_supervisor_overrules_its_score() {
         centre
             .serve(&format!("[engines.transcription]\nurl = 'ws://{address}/v1/listen'\n{chat}"))
             .await?;
+        let allow = |text: String| text.replace("sentiment = false", "sentiment = true");
+        centre.desk.put("settings workspace", "workspace", "", allow).await?;
         add_articles(&centre).await?;
         let questions = "questions = [{ text = 'Did the agent offer help?', weight = 2 }]";
         centre

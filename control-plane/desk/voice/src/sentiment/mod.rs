@@ -59,16 +59,23 @@ impl Subject {
         }
     }
 
-    /// Returns whether its contact still exists, is an adult, and may be judged.
-    async fn is_allowed(&self, db: &mut Db, lock: &str) -> Result<bool> {
+    /// Returns the model that the settings allow, if the contact still exists and is an adult.
+    async fn find_model<'a>(
+        &self,
+        desk: &'a Desk,
+        db: &mut Db,
+        lock: &str,
+    ) -> Result<Option<Model<'a>>> {
         let table = if matches!(self, Self::Call(_)) { "call" } else { "conversation" };
         let contact = Contact::of_row(db, table, self.id(), lock).await?;
-        Ok(contact.is_some_and(|it| !it.is_minor) && Settings::load(db).await?.detect_sentiment)
+        let settings = Settings::load(db).await?;
+        let is_allowed = settings.detect_sentiment && contact.is_some_and(|it| !it.is_minor);
+        Ok(Model::find(desk, settings.allow_remote_sentiment).filter(|_| is_allowed))
     }
 
     /// Replaces the job that waits for it, if there is one.
     async fn schedule(self, desk: &Desk, db: &mut Db) -> Result<()> {
-        if Model::find(desk).is_none() || !self.is_allowed(db, "").await? {
+        if Model::find(desk, true).is_none() || self.find_model(desk, db, "").await?.is_none() {
             return Ok(());
         }
         if jobs::is_full(desk) {
@@ -183,21 +190,19 @@ impl Job for JudgeSentiment {
 
     async fn run(self, desk: &Desk, _: &str) -> Result<()> {
         let Self { subject, asked_at } = self;
-        let Some(model) = Model::find(desk).filter(|_| now() < asked_at + DELAY_MAX) else {
+        let mut db = desk.store.read().await?;
+        let model = subject.find_model(desk, &mut db, "").await?;
+        let Some(model) = model.filter(|_| now() < asked_at + DELAY_MAX) else {
             telemetry::count_drop("sentiment");
             return Ok(());
         };
-        let mut db = desk.store.read().await?;
-        if !subject.is_allowed(&mut db, "").await? {
-            return Ok(());
-        }
         let Some(dialogue) = Dialogue::find(desk, &mut db, subject.id()).await? else {
             return Ok(());
         };
         drop(db);
         let sentiment = judge(desk, model, &dialogue).await?;
         let mut db = desk.store.write().await?;
-        if subject.is_allowed(&mut db, FOR_UPDATE).await? {
+        if subject.find_model(desk, &mut db, FOR_UPDATE).await?.is_some() {
             subject.store(desk, &mut db, sentiment).await?;
         }
         db.commit().await

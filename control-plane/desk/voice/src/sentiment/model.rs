@@ -45,9 +45,10 @@ pub(super) enum Model<'a> {
 }
 
 impl<'a> Model<'a> {
-    pub(super) fn find(desk: &'a Desk) -> Option<Self> {
-        let chat = desk.config.engines.chat.as_ref().map(Self::Chat);
-        desk.embeddings().map(Self::Embeddings).or(chat)
+    pub(super) fn find(desk: &'a Desk, allows_remote: bool) -> Option<Self> {
+        let embeddings = desk.embeddings().filter(|it| allows_remote || it.path.is_some());
+        let chat = desk.config.engines.chat.as_ref().filter(|_| allows_remote);
+        embeddings.map(Self::Embeddings).or(chat.map(Self::Chat))
     }
 
     pub(super) async fn judge(self, desk: &Desk, text: &str) -> Result<Sentiment> {
