@@ -106,7 +106,7 @@ fn guess(text: &str) -> Option<&'static str> {
     (best >= COMMON_WORDS_MIN && best > second).then_some(tag)
 }
 
-fn detected_as(tag: &str) -> &str {
+pub(crate) fn detected_as(tag: &str) -> &str {
     Some(primary(tag)).filter(|tag| *tag != "ms").unwrap_or("id")
 }
 

@@ -1,7 +1,7 @@
 //! Reads a customer's greeting. The phrases of all packs apply, because it comes before any other words.
 
 use super::{LocalePack, Packs};
-use crate::language::primary;
+use crate::language::{detected_as, primary};
 use crate::phrases::{Phrase, Token, tokens};
 
 /// Greetings are looked for only in so much of a message.
@@ -13,12 +13,18 @@ pub struct Greeting<'a> {
     pub rest: &'a str,
     /// Those of the packs that have its first phrase.
     languages: Vec<&'a str>,
+    packs: &'a Packs,
 }
 
 impl Greeting<'_> {
-    /// Returns its language, unless it is also a greeting in this one or in English, which everybody uses.
+    /// Returns its language, unless it may also be a greeting in this one or in English, which everybody uses.
     pub fn other_language(&self, known: Option<&str>) -> Option<&str> {
-        let is_usual = |tag: &&str| *tag == "en" || Some(*tag) == known.map(primary);
+        // Dutch has no pack that could claim "hallo".
+        if known.is_some_and(|tag| !self.packs.locales.contains_key(primary(tag))) {
+            return None;
+        }
+        let is_usual =
+            |tag: &&str| *tag == "en" || Some(detected_as(tag)) == known.map(detected_as);
         self.languages.first().copied().filter(|_| !self.languages.iter().any(is_usual))
     }
 }
@@ -62,6 +68,36 @@ impl Packs {
             end = if is_joined || languages.is_empty() { end } else { Some(after) };
             rest = rest.get(count..)?;
         }
-        Some(Greeting { rest: end?.trim_start_matches(|c: char| !c.is_alphanumeric()), languages })
+        let rest = end?.trim_start_matches(|c: char| !c.is_alphanumeric());
+        Some(Greeting { rest, languages, packs: self })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Packs;
+
+    #[test]
+    fn a_greeting_changes_the_language_only_if_it_cannot_be_one_of_the_known_language() {
+        let packs = Packs::parse(&[], &[]).unwrap();
+        for (text, known, other) in [
+            ("good evening 👋", None, None),
+            ("亲，在吗？", None, Some("zh")),
+            ("你好呀", None, Some("zh")),
+            ("请问有人吗", None, Some("zh")),
+            ("Selamat pagi kak", None, Some("id")),
+            ("xin chào", None, Some("vi")),
+            ("có ai ở đó không", None, Some("vi")),
+            ("สวัสดี", None, Some("th")),
+            ("Bonjour", Some("de-CH"), Some("fr")),
+            ("Hallo", Some("en"), Some("de")),
+            ("Hallo", Some("nl"), None),
+            ("hallo kak", Some("id"), None),
+            ("salam", Some("id"), None),
+            ("selamat malam", Some("ms-MY"), None),
+        ] {
+            let greeting = packs.read_greeting(text).unwrap();
+            assert_eq!((greeting.rest, greeting.other_language(known)), ("", other), "{text}");
+        }
     }
 }

@@ -5,6 +5,10 @@ use std::ops::Range;
 
 use crate::phrases::{Phrase, Token, tokens};
 
+const VALUE_CHARS_MAX: usize = 32;
+/// Of the usual PIN or one-time code.
+const CODE_DIGITS: usize = 6;
+
 /// The pack `en` explains each.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Role {
@@ -29,6 +33,15 @@ pub(crate) struct Term {
     pub(crate) role: Role,
 }
 
+/// Returns whether a text begins with a colon, a code, or a word such as "hunter2".
+fn begins_with_value(text: &str) -> bool {
+    let text = text.trim_start_matches(' ');
+    let word = || text.chars().take(VALUE_CHARS_MAX).take_while(char::is_ascii_graphic);
+    text.starts_with([':', '：'])
+        || word().take_while(char::is_ascii_digit).count() == CODE_DIGITS
+        || (word().any(|c| c.is_ascii_digit()) && word().any(|c| c.is_ascii_lowercase()))
+}
+
 /// The phrases by their first word.
 #[derive(Default)]
 pub(crate) struct MaskingWords(HashMap<String, Vec<(Phrase, Role)>>);
@@ -47,9 +60,8 @@ impl MaskingWords {
         let found = phrases.filter_map(|(phrase, role)| {
             let part = tokens.get(..phrase.word_count())?;
             let bytes = first.bytes.start..part.last()?.bytes.end;
-            let has_colon = || text[bytes.end..].trim_start_matches(' ').starts_with([':', '：']);
             let is_match = phrase.begins(part)
-                && (!phrase.text.ends_with(':') || has_colon())
+                && (!phrase.text.ends_with(':') || begins_with_value(&text[bytes.end..]))
                 && !text[bytes.clone()].contains(['.', ',', '?', '!', '。', '，']);
             is_match.then_some(Term { bytes, role: *role })
         });

@@ -82,3 +82,62 @@ impl RequestWords {
         (has_staff && !has_other_words).then_some(PersonRequest::Implied)
     }
 }
+
+/// The sentences are model-written.
+#[cfg(test)]
+mod tests {
+    use crate::packs::Packs;
+    use crate::packs::commands::Command;
+
+    /// `|` separates the messages of a language.
+    #[track_caller]
+    fn check(is_request: bool, languages: &[&str]) {
+        let packs = Packs::parse(&[], &[]).unwrap();
+        let texts = languages.iter().flat_map(|all| all.split('|'));
+        let wrong = Vec::from_iter(texts.filter(|text| {
+            let said = packs.read_commands(text);
+            (said.contains(Command::Person) || said.names_staff) != is_request
+        }));
+        assert!(wrong.is_empty(), "{wrong:#?}");
+    }
+
+    #[test]
+    fn a_person_is_requested_in_indonesian_malay_thai_and_vietnamese() {
+        let requests = [
+            "Saya ingin berbicara dengan petugas layanan pelanggan|mau ngomong sama orang dong|\
+             bs sambungin ke cs?|Paket saya hilang. Tolong hubungkan saya langsung dengan adminnya|ada CS?|\
+             petugas|gak mau sama bot|mau ngmg sm cs|cs nya mana|ada orangnya gak?|mau tanya langsung ke cs|\
+             gamau sama bot|sambungkan saya ke live chat",
+            "Saya ingin bercakap dengan pegawai khidmat pelanggan|nak cakap dgn manusia|nk ckp ngan org|\
+             Boleh sambungkan saya kepada ejen?|ejen|nak contact cs|xnak bot|x nak cakap dgn bot|\
+             ada orang tak?",
+            "ต้องการติดต่อเจ้าหน้าที่ค่ะ|ขอคุยกับคนจริงๆได้ไหม|ของยังไม่มาเลยขอคุยกับแอดมินหน่อยครับ|\
+             ขอสาย จนท.|ช่วยโอนสายไปยังพนักงานที|มีเจ้าหน้าที่อยู่ไหมคะ|เจ้าหน้าที่|ขอคุยกับแอดหน่อย|คุยกะคน|\
+             อยากคุยกับเจ้าหน้าที|ขอความช่วยเหลือจากเจ้าหน้าที่",
+            "Tôi muốn nói chuyện với nhân viên tư vấn|cho em gặp người thật với ạ|\
+             toi muon noi chuyen voi nguoi that|cho mk gap nv|Dạ, kết nối giúp mình tới tổng đài viên|\
+             duoc gap truc tiep CSKH khong|có nhân viên không|nhân viên|ko muốn chat với bot|cho gap ad|\
+             nc với nhân viên|cần hỗ trợ từ nhân viên",
+        ];
+        check(true, &requests);
+    }
+
+    #[test]
+    fn a_word_for_staff_is_not_always_a_request() {
+        let others = [
+            "Saya lupa kata sandi|Halo admin, berapa ongkirnya?|Berapa biaya admin?|Saya mau jadi agen|\
+             Kemarin sudah bicara dengan petugas|Tidak perlu sambungkan ke CS|\
+             Bisa hubungi petugas pengiriman?|gk perlu sambung ke cs|udh chat admin kemarin|\
+             paketnya diterima orang lain",
+            "Saya terlupa kata laluan|Saya nak jadi ejen|Tak perlu sambung ke ejen|Cukup untuk dua orang?|\
+             xnak cakap dengan ejen|x perlu sambung ke ejen",
+            "ลืมรหัสผ่านค่ะ|พนักงานส่งของมากี่โมง|ขอติดต่อพนักงานส่งของ|แอดมินคะค่าส่งเท่าไหร่|\
+             ไม่ต้องโอนสายให้เจ้าหน้าที่|ขอบคุณแอดมิน|คุยกับคนขับแล้ว|รับสมัครพนักงานไหม",
+            "Tôi quên mật khẩu|toi quen mat khau|Cho tôi liên hệ nhân viên giao hàng|Nhân viên báo hết hàng|\
+             Không cần gặp nhân viên|Tôi muốn đổi người nhận|khong muon gap nhan vien|\
+             Tôi muốn người ta giao buổi sáng|tôi gặp lỗi",
+            "Can staff get a discount?|Can admin accounts be shared?",
+        ];
+        check(false, &others);
+    }
+}

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::addresses::{is_host, split};
 use super::context::{Context, SENTENCE_ENDS};
-use super::numbers::{is_amount, is_digit, is_unit, numbers};
+use super::numbers::{Group, is_amount, is_digit, is_unit, numbers};
 use crate::packs::masking::{Role, Term};
 use crate::words::is_unspaced;
 
@@ -15,8 +15,8 @@ const WORDS_MAX: usize = 8;
 const NEAR_WORDS_MAX: usize = 4;
 const CODE_DIGITS: std::ops::RangeInclusive<usize> = 4..=8;
 const GROUP_DIGITS_MAX: usize = 5;
-/// From Vietnam's and Malaysia's to Indonesia's.
-const IDENTITY_DIGITS: std::ops::RangeInclusive<usize> = 12..=16;
+/// From those of the United States to China's.
+const IDENTITY_DIGITS: std::ops::RangeInclusive<usize> = 9..=18;
 const COMMAS: [char; 5] = [',', ';', '，', '、', '،'];
 const COLONS: [char; 3] = [':', '：', '='];
 
@@ -290,13 +290,15 @@ pub(super) fn find(context: &Context<'_>, trigger: &Term) -> Option<Range<usize>
 pub(super) fn find_identity_number(context: &Context<'_>, name: &Term) -> Option<Range<usize>> {
     let start = name.bytes.end;
     let number = numbers(context.text, start..start + REACH_BYTES, |c| " -.".contains(c)).next()?;
-    let mut groups = number.groups.iter();
-    let last = groups.find(|group| group.digits.end >= *IDENTITY_DIGITS.start())?;
-    let last = groups.rfind(|group| IDENTITY_DIGITS.contains(&group.digits.end)).unwrap_or(last);
+    let fits = |group: &&Group| IDENTITY_DIGITS.contains(&group.digits.end);
+    // After a long group, another one is a different number.
+    let last = number.groups.first().filter(fits).or_else(|| number.groups.iter().rfind(fits))?;
+    // "Nik" is also a name.
+    let may_be_phone = matches!(last.digits.end, 10 | 11)
+        && (last.digits.start > 0 || number.digits.first() == Some(&0));
     let gap = start..number.bytes.start;
     let is_named = context.only_links(gap.clone()) && !context.text[gap].contains(['+', ',']);
-    (is_named && IDENTITY_DIGITS.contains(&last.digits.end))
-        .then_some(number.bytes.start..last.bytes.end)
+    (is_named && !may_be_phone).then_some(number.bytes.start..last.bytes.end)
 }
 
 pub(super) fn is_short(text: &str) -> bool {

@@ -204,6 +204,57 @@ fn codes_are_masked_after_their_triggers() {
     ]);
 }
 
+/// The sentences are model-written.
+#[test]
+fn the_secrets_of_south_east_asia_are_masked_and_ordinary_data_stays() {
+    let languages = [
+        "Kata sandi saya adalah «rahasia123»|password saya «123456»|passwordnya «Budi1987» kak|pw: «kucing99»|\
+         user budi pass: «kucing99»|sandi baru saya «48291377»|PIN saya «482913»|kode OTP-nya «482913»|\
+         «482913» adalah kode verifikasi Anda|kode keamanan kartu saya «123»|\
+         NIK saya «3171 2345 6789 0001», pesanan 10482|Saya lupa kata sandi|\
+         Lupa password, nomor pesanan saya 10482|Lupa kata sandi padahal sudah bayar Rp150.000|\
+         OTP tidak masuk ke 081234567890|Nik 10482|pass gw «Rahasia123»|sandi «Rahasia123»|\
+         sandinya «48291377»|Sandi 10482",
+        "Kata laluan saya ialah «rahsia123»|katalaluan: «bungaraya»|password sy «Ali@1990»|\
+         nombor PIN saya «482913»|Kod TAC «482913»|kod keselamatan «123»|No IC saya «900101-14-5678»|\
+         Saya terlupa kata laluan|Lupa kata laluan untuk tempahan 10482|Lupa kata laluan, dah bayar RM150|\
+         password dia «123456»|tac «482913»",
+        "รหัสผ่านของฉันคือ«abc123»ค่ะ|รหัสผ่านคือ«123456»|พาสเวิร์ด «Somchai99»|\
+         เปลี่ยนรหัสผ่านเป็น«482913»แล้ว|รหัส OTP คือ «482913»|รหัสยืนยัน«๔๘๒๙๑๓»|เลขหลังบัตร «123» ครับ|\
+         เลขบัตรประชาชน «1-2345-67890-12-1»|ลืมรหัสผ่านค่ะ|ลืมรหัสผ่านหมายเลขคำสั่งซื้อคือ10482|\
+         รหัสสินค้าคือ AB1234|รหัสไปรษณีย์ 10110|เลขบัตรสมาชิก 482913|ลืมรหัสผ่าน 1500 บาทยังอยู่ไหม|\
+         พาส «Abc12345»|รหัสคือ«abc12345»|รหัสผ่านเรา «123456»|otp ค่ะ «482913»|รหัสคือ AB1234",
+        "Mật khẩu của tôi là «hoa12345»|mat khau cua toi la «123456»|mk: «Lan@1990»|\
+         pass của em là «hoa12345» ạ|Tôi đã đổi mật khẩu thành «482913»|Mã OTP là «482913»|\
+         ma xac thuc «482913»|«482913» là mã xác thực của bạn|mã bảo mật «123»|\
+         Số CCCD của tôi là «001099012345»|Tôi quên mật khẩu|quen mat khau, ma don hang la 10482|\
+         Quên mật khẩu, đã trả 150.000đ|Máy có pin 5000mAh không?|mk «123456»|tk lan90 mk «Lan@1990»|\
+         mk em là «Abc12345»|pass «Abc12345»|đơn của mk là 10482|mk mới đặt 10482|mk mới mua iphone15",
+        // The words of these packs apply to all languages.
+        "So the 10482 parcel is late|My season pass 2027 is lost|«482913» es tu código de verificación|\
+         «482913» es la clave de acceso|Michael Kors MK 5076|My bus pass 12345678 is lost",
+    ];
+    check(&Vec::from_iter(languages.iter().flat_map(|all| all.split('|'))));
+}
+
+#[test]
+fn identity_numbers_are_masked() {
+    check(&[
+        "SSN «078-05-1120»",
+        "身份证号码是«110105194912310021»",
+        "マイナンバーは«123456789012»です",
+        "رقم الهوية «1012345678»",
+        "आधार नंबर «2345 6789 0123» है",
+        "Mon numéro de sécurité sociale est «1 85 05 78 006 084 36»",
+        "Steuer-ID: «86095742719»",
+        "Mi cédula es «1020304050»",
+        "CCCD «001099012345» 10482",
+        "身份证丢了，订单号是400012345678",
+        "Nik 0123456789",
+        "Nik 202 555 0123",
+    ]);
+}
+
 #[test]
 fn code_triggers_do_not_apply_to_speech() {
     let text = "How do I change my PIN or passcode?";
@@ -249,6 +300,8 @@ fn an_answer_is_masked_by_what_was_asked() {
     );
     check("Please send the verification code.", &["«482913»", "9876543210"]);
     check("What is your name?", &["hunter2"]);
+    check("Hi Sandi, what is your order number?", &["10482"]);
+    check("Bạn cho mk xin mã đơn nhé", &["10482"]);
 }
 
 #[test]
