@@ -4,7 +4,7 @@ use desk_platform::maintenance::handle_deadlines;
 use desk_platform::{HOUR, now};
 use serde_json::{Value, json};
 
-use super::bot_dialogues::Customer;
+use super::bot_customer::Customer;
 use super::providers::{body_of, mock};
 use super::site::Site;
 

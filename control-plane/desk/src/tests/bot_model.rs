@@ -9,7 +9,7 @@ use desk_automation::bot::simulation::{Script, Simulation, Step};
 use desk_platform::now;
 use serde_json::{Value, json};
 
-use super::bot_dialogues::{Customer, install};
+use super::bot_customer::{Customer, install};
 use super::providers::{Log, body_of, mock};
 use super::site::{Site, serve};
 

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::campaigns::at;
 use super::providers::{accept, mock};
 use super::router::MockRouter;
-use super::site::{OTHER_PHONE, PHONE, Site, preset};
+use super::site::{OTHER_PHONE, PHONE, Site, preset, wait_until};
 
 on_both!(
     a_message_offers_the_opt_out_by_key,
@@ -48,18 +48,16 @@ async fn a_message_offers_the_opt_out_by_key(site: Site) {
     let (api, requests) = mock(accept).await;
     let mesh = format!("api = ['{api}']\napi_token_file = 'app'");
     tokio::spawn(dialler::run(router.serve(&site, &mesh).await.desk));
-    let find_document = async |number: &str| loop {
+    let find_document = |number: &str| {
         let requests = requests.lock().unwrap().clone();
         let bodies = requests.iter().map(|request| request.split_once('\n').unwrap().1);
         let mut forms = bodies.map(|body| serde_urlencoded::from_str::<Form>(body).unwrap());
-        if let Some(form) = forms.find(|form| form.get("To").is_some_and(|to| to == number)) {
-            return form["Twiml"].clone();
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        let form = forms.find(|form| form.get("To").is_some_and(|to| to == number));
+        form.map(|form| form["Twiml"].clone())
     };
     let document = async |number: &str| {
-        let found = tokio::time::timeout(std::time::Duration::from_secs(60), find_document(number));
-        found.await.expect("the lead was not dialled")
+        wait_until(async || find_document(number).is_some()).await;
+        find_document(number).unwrap()
     };
     assert!(document(OTHER_PHONE).await.contains("<Gather"));
     assert!(!document("+493023125902").await.contains("<Gather"));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
 use aws_lc_rs::hmac;
@@ -492,8 +492,8 @@ pub(super) fn call(number: u32, from: &str, at: Timestamp, ticket: &Value) -> Ve
 }
 
 pub(super) fn preset(name: &str) -> &'static str {
-    crate::app()
-        .all::<desk_platform::documents::Preset>()
+    static APP: LazyLock<desk_platform::App> = LazyLock::new(crate::app);
+    APP.all::<desk_platform::documents::Preset>()
         .iter()
         .find(|preset| preset.name == name)
         .unwrap()

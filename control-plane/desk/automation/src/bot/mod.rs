@@ -18,9 +18,10 @@ use desk_platform::settings::Section as _;
 use desk_platform::{App, Desk, Timestamp, telemetry};
 use desk_records::conversations::events::{BotReplyRequested, PersonRequested};
 use desk_records::ids::ConversationId;
+use futures_util::future::join_all;
 
 use self::ranking::Ranking;
-use self::turn::{Evidence, Input, Need, Turn, take_turn};
+use self::turn::{Evidence, Input, Need, Original, Turn, take_turn};
 use crate::bot_settings::{BotSettings, ModelUse};
 pub use crate::dialogue::new_text;
 use crate::dialogue::{Dialogue, handover};
@@ -81,6 +82,22 @@ pub struct Changes {
 }
 
 const ENGINE_FAILED: &str = "engines.embeddings has failed: run it again";
+
+/// Returns the text and its translation, or `None` if the engine fails.
+async fn translate(
+    desk: &Desk,
+    original: Original,
+    to: &str,
+    timeout: Duration,
+) -> Option<(String, String)> {
+    let work = translation::translate(desk, &original.text, Some(&original.language), to);
+    let translated = Box::pin(tokio::time::timeout(timeout, work)).await;
+    let translated = translated.ok().and_then(Result::ok);
+    if translated.is_none() {
+        telemetry::count_drop("bot_translation");
+    }
+    Some((original.text, translated?))
+}
 
 pub struct Bot {
     settings: Arc<BotSettings>,
@@ -162,7 +179,7 @@ impl Bot {
             evidence.proposal = Some(None);
         }
         if !desk.can_translate() {
-            evidence.translation = Some(None);
+            evidence.translations = Some(BTreeMap::new());
         }
         let timeout = if input.is_call { CALL_TIMEOUT } else { MODEL_TIMEOUT };
         loop {
@@ -174,15 +191,11 @@ impl Bot {
                 Err(Need::SearchInContext(query)) => {
                     evidence.in_context = Some(self.search(desk, &query, input.is_call).await?);
                 }
-                Err(Need::Translation { text, from }) => {
+                Err(Need::Translations(originals)) => {
                     let to = input.language.unwrap_or_default();
-                    let work = translation::translate(desk, &text, Some(&from), to);
-                    let translated = Box::pin(tokio::time::timeout(timeout, work)).await;
-                    let translated = translated.ok().and_then(Result::ok);
-                    if translated.is_none() {
-                        telemetry::count_drop("bot_translation");
-                    }
-                    evidence.translation = Some(translated.map(|it| (text, it)));
+                    let work = originals.into_iter().map(|it| translate(desk, it, to, timeout));
+                    let results = join_all(work).await;
+                    evidence.translations = Some(results.into_iter().flatten().collect());
                 }
                 Err(Need::Proposal(prompt)) => {
                     let task = proposal::task(self.settings.model);

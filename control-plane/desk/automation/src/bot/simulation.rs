@@ -476,7 +476,7 @@ pub async fn first_reply(
         fit: None,
     };
     let dialogue = Dialogue::default();
-    let mut evidence = Evidence { translation: Some(None), ..Evidence::default() };
+    let mut evidence = Evidence { translations: Some(BTreeMap::new()), ..Evidence::default() };
     let reply = bot.decide(desk, &dialogue, &input, &mut evidence).await?.into();
     let Some(hidden) = hidden.map(|name| TopicId::Article(name.to_owned())) else {
         return Ok((reply, None));

@@ -128,6 +128,8 @@ pub struct Dialogue {
     pub(crate) sent: Vec<String>,
     /// Since the last answer.
     pub(crate) offered: Vec<TopicId>,
+    /// Of the last offer, as the customer has got them. They may be translated.
+    pub(crate) titles: Vec<String>,
     /// What else might have answered the question.
     pub(crate) alternatives: Vec<TopicId>,
     values: Vec<String>,

@@ -35,8 +35,8 @@ const STEP_WAIT: Duration = Duration::from_secs(1);
 const STEP_POLL_INTERVAL: Duration = Duration::from_millis(15);
 /// A little more than the default timeout of a flow's step.
 const STEP_WAIT_MAX: Duration = Duration::from_secs(70);
-/// Of two searches and a chat model. After it, the request that began the answer is taken for lost.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(7);
+/// Of two searches, a chat model and a translation. After it, the request that began the answer is taken for lost.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(9);
 const DEFAULT_QUEUE: &str = "support";
 
 struct Turn<'a> {

@@ -123,6 +123,9 @@ impl Decision<'_> {
         let titles =
             Vec::from_iter(topics.iter().map(|topic| self.title(topic).unwrap_or_default()));
         let mut labels = Vec::from_iter(titles.iter().map(|title| vec![*title]));
+        for (own, shown) in labels.iter_mut().zip(&self.state.titles) {
+            own.push(shown.as_str());
+        }
         labels.push(settings.none_of_these.all());
         let is_only_one = topics.len() == 1 && self.said.is(Command::Yes);
         let chosen = read_choice(&self.choice_text(), &labels).or(is_only_one.then_some(0))?;

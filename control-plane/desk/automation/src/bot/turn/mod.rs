@@ -7,6 +7,8 @@ mod commands;
 mod questions;
 mod replies;
 
+use std::collections::BTreeMap;
+
 use desk_platform::language::Text;
 use desk_platform::packs::commands::Commands;
 use desk_platform::redaction::MASK;
@@ -45,8 +47,8 @@ pub(super) struct Evidence {
     pub in_context: Option<Ranking>,
     /// The inner `None` stands for a model that is off or has failed.
     pub proposal: Option<Option<Proposal>>,
-    /// An article's text and its translation. The inner `None` stands for an engine that is missing or has failed.
-    pub translation: Option<Option<(String, String)>>,
+    /// By the original. It lacks those for which the engine is missing or has failed.
+    pub translations: Option<BTreeMap<String, String>>,
 }
 
 impl Evidence {
@@ -56,7 +58,7 @@ impl Evidence {
             ranking: Some(Ranking::default()),
             in_context: Some(Ranking::default()),
             proposal: Some(None),
-            translation: Some(None),
+            translations: Some(BTreeMap::new()),
         }
     }
 }
@@ -67,10 +69,13 @@ pub(super) enum Need {
     SearchInContext(String),
     Proposal(String),
     /// Into the customer's language.
-    Translation {
-        text: String,
-        from: String,
-    },
+    Translations(Vec<Original>),
+}
+
+/// The text or the title of an article.
+pub(super) struct Original {
+    pub text: String,
+    pub language: String,
 }
 
 pub(super) enum Action {
@@ -107,8 +112,8 @@ struct Decision<'a> {
     has_counted_refusal: bool,
     unanswered: Option<Unanswered>,
     is_proposal_refused: bool,
-    /// What a reply has lacked, so that the turn must be taken again.
-    need: Option<Need>,
+    /// The turn must be taken again with their translations.
+    untranslated: Vec<Original>,
 }
 
 pub(super) fn take_turn(
@@ -134,12 +139,15 @@ pub(super) fn take_turn(
         has_counted_refusal: false,
         unanswered: None,
         is_proposal_refused: false,
-        need: None,
+        untranslated: Vec::new(),
     };
     decision.said = bot.packs.read_commands(&decision.query());
     let action = decision.decide()?;
-    let Decision { state, unanswered, is_proposal_refused, need, .. } = decision;
-    need.map_or(Ok(Turn { dialogue: state, action, unanswered, is_proposal_refused }), Err)
+    let Decision { state, unanswered, is_proposal_refused, untranslated, .. } = decision;
+    if !untranslated.is_empty() {
+        return Err(Need::Translations(untranslated));
+    }
+    Ok(Turn { dialogue: state, action, unanswered, is_proposal_refused })
 }
 
 impl<'a> Decision<'a> {

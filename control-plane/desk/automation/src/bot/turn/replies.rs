@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use desk_platform::language::primary;
+use desk_platform::words::excerpt;
 use desk_records::conversations::BotOutcome;
 use desk_records::conversations::message::Source;
 
-use super::{Action, Decision, Need, Unanswered};
+use super::{Action, Decision, Original, Unanswered};
 use crate::dialogue::handover::Reason;
 use crate::dialogue::speech::{self, count_words};
 use crate::dialogue::{Expects, Reply};
@@ -17,6 +18,7 @@ use crate::knowledge::index::{Intent, TopicId};
 const REFUSALS_MAX: u8 = 2;
 /// Even after a long title, a caller hears this much of the article.
 const SPOKEN_WORDS_MIN: usize = 15;
+const TITLE_CHARS_MAX: usize = 200;
 
 impl<'a> Decision<'a> {
     pub(super) fn article(&self, name: &str) -> Option<&'a Article> {
@@ -59,12 +61,19 @@ impl<'a> Decision<'a> {
     /// Returns the translation of a text that is not in the customer's language.
     fn translate(&mut self, article: &Article, text: &str) -> Option<&'a str> {
         self.input.language.filter(|wanted| primary(wanted) != primary(&article.language))?;
-        let Some(translation) = &self.evidence.translation else {
-            let from = article.language.clone();
-            self.need = Some(Need::Translation { text: text.to_owned(), from });
+        let Some(translations) = &self.evidence.translations else {
+            let language = article.language.clone();
+            self.untranslated.push(Original { text: text.to_owned(), language });
             return None;
         };
-        translation.as_ref().filter(|(original, _)| original == text).map(|(_, it)| it.as_str())
+        translations.get(text).map(String::as_str)
+    }
+
+    /// A flow has its own title for each language.
+    fn translate_title(&mut self, topic: &TopicId) -> Option<String> {
+        let TopicId::Article(name) = topic else { return None };
+        let article = self.article(name)?;
+        self.translate(article, &article.title).map(|title| excerpt(title, TITLE_CHARS_MAX))
     }
 
     pub(super) fn answer(&mut self, article: &Article, text: &str, is_generated: bool) -> Action {
@@ -131,9 +140,14 @@ impl<'a> Decision<'a> {
 
     pub(super) fn offer(&mut self, topics: Vec<TopicId>) -> Action {
         let settings = &self.bot.settings;
-        let titles = topics.iter().map(|topic| self.title(topic).unwrap_or_default());
-        let choices =
-            titles.chain([self.phrase(&settings.none_of_these)]).map(str::to_owned).collect();
+        let mut choices = Vec::<String>::new();
+        for topic in &topics {
+            let translated = self.translate_title(topic).filter(|it| !choices.contains(it));
+            let title = self.title(topic).unwrap_or_default();
+            choices.push(translated.unwrap_or_else(|| title.to_owned()));
+        }
+        self.state.titles.clone_from(&choices);
+        choices.push(self.phrase(&settings.none_of_these).to_owned());
         self.state.offered.extend(topics.iter().cloned());
         self.state.expects = Expects::Choice(topics);
         self.state.outcome = Some(BotOutcome::Abandoned);
