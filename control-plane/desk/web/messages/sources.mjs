@@ -83,7 +83,7 @@ function* messagesIn(source) {
     if (OTHER_CALLS.includes(call) || /summary =\s*$/.test(before)) continue;
     const text = toTemplate(literal);
     const isSubject = /\bcheck\(\s*$/.test(before);
-    const hasWords = /[a-z]{2}/.test(text) && /[\w}:] [\w{"]/.test(text);
+    const hasWords = /[a-z]{2}/.test(text) && /[\w}:] [\w{"]|^[A-Z][a-z]+, |, or /.test(text);
     const isOther = [SQL, MARKUP_OR_ROUTE, WORD_LIST_OR_KEY].some((it) => it.test(text));
     if ((hasWords || isSubject) && !isOther) yield text;
   }

@@ -269,7 +269,9 @@ export function Summary({ contact, note, conversation, isLead, children }: Summa
           ...Object.fromEntries(
             Object.entries(profile.fields).map(([name, value]) => [
               `${name} `,
-              <bdi key={name}>{value}</bdi>,
+              <bdi key={name} class="lines">
+                {value}
+              </bdi>,
             ]),
           ),
         }}

@@ -38,12 +38,16 @@ export function useSavedReplies(language?: string) {
   return replies;
 }
 
+/** What goes with a missing name, so that no "Dear ," or "Hello,!" remains. */
+const NAME_WITH_SEPARATOR =
+  /^\{name\}[,，、،]? ?|[,，、،]? ?\{name\}(?=[,，、،.!?。！？])| ?\{name\}/gm;
+
 /** Fills in the names of the customer and the agent. */
 export function fillReply({ text }: Schemas["Article"], conversation: Conversation) {
   const name =
     conversation.is_forward || conversation.name === conversation.address ? "" : conversation.name;
   return text
-    .replace(/ ?\{name\}/g, (place) => name && place.replace("{name}", () => name))
+    .replace(name ? /\{name\}/g : NAME_WITH_SEPARATOR, () => name)
     .replaceAll("{agent}", () => me.value?.user?.name ?? "");
 }
 

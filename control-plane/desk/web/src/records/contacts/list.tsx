@@ -120,9 +120,10 @@ export function ContactDialog({ member, isMinor, onSaved }: EditProps) {
               defaultValue={field?.[0]}
               required
             />
-            <input
+            <textarea
               class="input"
               dir="auto"
+              rows={Math.min(field?.[1].split("\n").length ?? 1, 5)}
               name="value"
               aria-label={t("Value")}
               placeholder={t("Value")}

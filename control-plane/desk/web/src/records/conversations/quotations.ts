@@ -8,7 +8,7 @@ export interface Part {
 /** A shorter quotation between the sender's own lines is the question that they answer. */
 const INLINE_LINES_MAX = 4;
 const FROM =
-  /^\*?(from|von|de|da|van|från|dari|daripada|từ|จาก|от|من|发件人|寄件者|差出人|보낸 사람)\s?[:：]/i;
+  /^\*?(from|von|de|da|van|från|fra|kimden|dari|daripada|từ|จาก|от|من|发件人|寄件者|寄件人|差出人|보낸 사람)\s?[:：]/i;
 const HEADER = /^\*?[\p{L}\p{M}\s]{1,20}[:：]/u;
 const RULE = /^(_{8,}|-{2,}[^-]+-{2,})$/;
 const FORWARD = /forward|weitergeleitet|reenviad|transféré|encaminhad|转发|転送/i;
