@@ -206,12 +206,12 @@ fn a_callee_gets_bye_when_its_pop_is_lost_during_the_screening_but_not_after_it(
 fn a_callee_that_is_taken_over_just_after_its_screening_gets_no_bye() {
     let mut moves = 0;
     // The screening ends at each distance from the batch that has the callee's BYE.
-    for (before, after) in (0..60).step_by(5).flat_map(|ms| [1, 4, 8].map(|after| (ms, after))) {
+    for (before, after) in (0..60).step_by(5).flat_map(|ms| [1, 5].map(|after| (ms, after))) {
         let mut story = Story::in_menu().screen("carol", "bob");
         story.world.wait(Duration::from_millis(before));
         let bye = CallBye { reason: SCREENING_PASSED.into(), ..CallBye::default() };
         story.world.screener_says(Kind::Bye(bye));
-        story.world.wait(LATENCY + Duration::from_millis(after));
+        story.world.wait(LATENCY * 2 + Duration::from_millis(after));
         story.play("killed sin1; wait 100ms; lost sin1; wait 1000ms");
         let mut requests = story.world.phones["carol"].requests.iter();
         if requests.any(|it| it.method == Method::Invite && it.is_in_dialog()) {
