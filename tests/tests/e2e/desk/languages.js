@@ -45,7 +45,7 @@
   const NAMES = new Set(
     `Voxmesh Desk SQLite WhatsApp Messenger Instagram Telegram Twilio Kannel Shopify Salesforce
     Tryton OpenAPI Chrome Linux English Bahasa Indonesia Deutsch Espa Fran ais Portugu acme
-    acme-line support web mail you`.split(/\s+/),
+    acme-line support web mail test you`.split(/\s+/),
   );
   const WORD = /acme-line|[A-Za-z][a-z]{2,}[A-Za-z]*/g;
   const found = new Map();
