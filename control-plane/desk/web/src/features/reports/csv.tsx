@@ -84,17 +84,28 @@ function headingOf(column: string): string {
   return heading ? t(heading) + (unit ? ` (${UNITS[unit]})` : "") : column;
 }
 
+/** Moves a last column with names behind the first, which has their ids. Only names have quotes. */
+async function moveNames(columns: string[], rows: Blob): Promise<[string[], Blob | string]> {
+  const [id = "", ...figures] = columns;
+  const name = figures.pop();
+  if (name !== `${id}_name`) return [columns, rows];
+  const row = new RegExp(
+    `(\\r\\n[^,]*)((?:,[^,]*){${figures.length}})(,(?:(?:"[^"]*")+|[^\\r]*))`,
+    "g",
+  );
+  return [[id, name, ...figures], (await rows.text()).replace(row, "$1$3$2")];
+}
+
 async function download(href: string) {
   const file = await fetchBlob(href);
   const start = new Uint8Array(await file.slice(0, HEAD_BYTES_MAX).arrayBuffer());
   const end = start.indexOf("\r".charCodeAt(0));
   // The decoder drops the byte order mark.
-  const columns = new TextDecoder().decode(start.subarray(0, end)).split(",");
+  const original = new TextDecoder().decode(start.subarray(0, end)).split(",");
+  const [columns, rows] = await moveNames(original, file.slice(end));
   const head = columns.map((column) => `"${headingOf(column)}"`).join(",");
   const link = document.createElement("a");
-  link.href = URL.createObjectURL(
-    new Blob([`\ufeff${head}`, file.slice(end)], { type: "text/csv" }),
-  );
+  link.href = URL.createObjectURL(new Blob([`\ufeff${head}`, rows], { type: "text/csv" }));
   link.download = /\w+\.csv/.exec(href)?.[0] ?? "";
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), KEEP_MS);

@@ -4,7 +4,7 @@ import { useEffect, useState } from "preact/hooks";
 import { Button, type Children, Icon, type Tone, useNow } from "ui";
 import { LIVE } from "ui/query";
 import type { Agent, AgentState, Item } from "voxmesh";
-import { useQuery, useUserNames } from "../../platform/api";
+import { can, useQuery, useUserNames } from "../../platform/api";
 import { nearMoment } from "../../platform/format";
 import { t } from "../../platform/language";
 import { serverText, useServerText } from "../../platform/language/server";
@@ -102,15 +102,24 @@ function ExtensionNotice({ agent, item }: { agent: Agent; item: Item }) {
   );
 }
 
-function MicrophoneNotice({ agent: { phone } }: { agent: Agent }) {
+function MicrophoneNotice({ agent }: { agent: Agent }) {
+  const { phone } = agent;
   const error = (phone?.otherTab ?? phone)?.error;
   if (!phone || error?.code !== "no_microphone") return null;
   // A failure replaces the phone's error.
   const retry = () =>
     phone.otherTab ? command(phone.takeOver()) : phone.openMicrophone().catch(() => {});
+  const advice = liveCallOf(agent)
+    ? ""
+    : t("To take only chats and e-mail, an administrator sets your “Calls at a time” to 0.");
   return (
-    <Notice tone="danger" text={describeError(error)}>
+    <Notice tone="danger" text={`${describeError(error)} ${advice}`.trim()}>
       <Button onClick={retry}>{t("Try again")}</Button>
+      {advice && can("admin") && (
+        <a class="button" href="/settings">
+          {t("Users")}
+        </a>
+      )}
     </Notice>
   );
 }

@@ -10,7 +10,7 @@ export const LANGUAGE_NAMES = Object.fromEntries(
 );
 /** The languages that translation and the forms offer. */
 export const LANGUAGE_CODES =
-  "ar de en es fr hi id it ja ko nl pl pt pt-BR ru th tr vi zh zh-HK zh-TW".split(" ");
+  "ar de en es fr hi id it ja ko ms nl pl pt pt-BR ru th tr vi zh zh-HK zh-TW".split(" ");
 
 const wanted = [localStorage.getItem("language") ?? "", ...navigator.languages];
 const known = wanted.map((tag) => tag.slice(0, 2)).find((code) => Object.hasOwn(LANGUAGES, code));

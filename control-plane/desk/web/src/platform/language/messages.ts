@@ -1060,6 +1060,7 @@ export type Message =
   | "To"
   | "To (recipients)"
   | "To a queue or a colleague"
+  | "To take only chats and e-mail, an administrator sets your “Calls at a time” to 0."
   | "To {0}"
   | "Today"
   | "Tomorrow"

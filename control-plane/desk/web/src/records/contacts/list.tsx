@@ -22,9 +22,9 @@ import {
   useQuery,
 } from "../../platform/api";
 import { Entries } from "../../platform/entries";
-import { Check, Field, FormDialog, type Values } from "../../platform/form";
+import { Check, Choice, Field, FormDialog, type Values } from "../../platform/form";
 import { languageName, moment } from "../../platform/format";
-import { t } from "../../platform/language";
+import { LANGUAGE_CODES, t } from "../../platform/language";
 import { ListTable, usePages } from "../../platform/list";
 import { Page } from "../../platform/page";
 import { NumberLink } from "../tickets/number-link";
@@ -46,6 +46,8 @@ interface EditProps {
 
 export function ContactDialog({ member, isMinor, onSaved }: EditProps) {
   const profile = member?.profile;
+  const language = profile?.language ?? "";
+  const languages = new Set(["", language, ...LANGUAGE_CODES]);
   const save = async ({ text, list, has, data }: Values) => {
     const names = data.getAll("field").map((name) => `${name}`.trim());
     const values = data.getAll("value");
@@ -90,11 +92,11 @@ export function ContactDialog({ member, isMinor, onSaved }: EditProps) {
           hint={t("Separate several with commas.")}
         />
         <Field label={t("E-mail")} name="emails" value={profile?.emails.join(", ")} />
-        <Field
+        <Choice
           label={t("Language")}
           name="language"
-          value={profile?.language}
-          hint={t("For example: {0}", "en, zh, es-MX")}
+          value={language}
+          options={[...languages].map((code) => [code, languageName(code) || "–"])}
         />
         <Field
           label={t("Time zone")}

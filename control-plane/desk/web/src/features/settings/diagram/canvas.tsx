@@ -126,8 +126,8 @@ export function Canvas({ views, links, selected, onSelect, tools }: CanvasProps)
                     <span class="tile">
                       <Icon name={error ? "alert" : icon} />
                     </span>
-                    <b class="mono truncate">{name}</b>
-                    <span class="small muted truncate push">{title}</span>
+                    <b class="truncate">{title}</b>
+                    <span class="small muted mono truncate push">{name}</span>
                   </span>
                   <bdi class="small clamp">{error ?? summary}</bdi>
                   {backLinks.length > 0 && (

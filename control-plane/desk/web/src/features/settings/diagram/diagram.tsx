@@ -12,6 +12,9 @@ import { DeletionDialog } from "./deletion";
 import { type ExitsOf, exitsTo, linksOf, replaceStep, START, unusedName } from "./graph";
 
 const LABEL_CHARS_MAX = 30;
+const FLOW_STEP_ID = /^\w+$/;
+/** An RFC 1123 label. */
+const MENU_STEP_ID = /^[a-z\d]([a-z\d-]{0,61}[a-z\d])?$/;
 
 export interface StepKind {
   title: Message;
@@ -89,12 +92,14 @@ function StepForm({ name, form, grammar, fields, steps, onChange, onRename }: St
   const { own } = grammar;
   const path = ["steps", name];
   const { kinds = {}, add } = useContext(FormContext).steps ?? {};
+  const [isIdRefused, setIdRefused] = useState(false);
+  const separator = form === "flow" ? "_" : "-";
+  const idPattern = form === "flow" ? FLOW_STEP_ID : MENU_STEP_ID;
   const rename = (input: HTMLInputElement) => {
-    const typed = input.value
-      .trim()
-      .toLowerCase()
-      .replace(/\s+/g, form === "flow" ? "_" : "-");
-    if (typed && typed !== name) onRename(unusedName(steps, typed));
+    const typed = input.value.trim().toLowerCase().replace(/\s+/g, separator);
+    const isRefused = typed !== "" && !idPattern.test(typed);
+    setIdRefused(isRefused);
+    if (typed && !isRefused && typed !== name) onRename(unusedName(steps, typed));
     else input.value = name;
   };
   const changeKind = (chosen: StepKind) => {
@@ -106,17 +111,30 @@ function StepForm({ name, form, grammar, fields, steps, onChange, onRename }: St
     <>
       <FieldError message={useError(path, false)} />
       <div class="fields two">
-        <Labelled path={["step-name"]} names={[]} label={t("ID")}>
+        <Labelled path={["step-name"]} names={[]} label={t("ID (optional)")}>
           {(attributes) => (
-            <input
-              class="input"
-              autocomplete="off"
-              key={name}
-              defaultValue={name}
-              readOnly={name === START}
-              onChange={({ currentTarget }) => rename(currentTarget)}
-              {...attributes}
-            />
+            <>
+              <input
+                class="input"
+                autocomplete="off"
+                key={name}
+                defaultValue={name}
+                readOnly={name === START}
+                onChange={({ currentTarget }) => rename(currentTarget)}
+                {...attributes}
+              />
+              {isIdRefused && (
+                <span role="alert">
+                  <FieldError
+                    message={t(
+                      "Use only a-z, 0-9 and “{0}” between them. The step keeps the ID {1}.",
+                      separator,
+                      name,
+                    )}
+                  />
+                </span>
+              )}
+            </>
           )}
         </Labelled>
         <Labelled path={["step-kind"]} names={[]} label={t("Kind")}>

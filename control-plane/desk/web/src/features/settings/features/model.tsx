@@ -101,7 +101,8 @@ export function ModelCard() {
         <p class="secondary">
           {t(
             "With it, the bot understands other wordings and languages. It takes 480 MB, and runs on your own server.",
-          )}
+          )}{" "}
+          {t("Noticing upset customers also needs it.")}
         </p>
         <Loaded query={query}>{(state) => <Switch state={state} />}</Loaded>
       </div>

@@ -8,6 +8,7 @@ import { isRuleEvent, type PlainSteps, readSteps, writeSteps } from "./steps";
 
 const IDLE = "conversation.idle";
 const IDLE_MINUTES = 1440;
+const UPSET = "conversation.upset";
 const USUAL_FILTERS = ["channel", "queue", "status", "priority", "label"];
 
 const Section = (props: { title: string; children: Children }) => (
@@ -94,6 +95,11 @@ export function RuleForm(props: BodyProps) {
       </section>
       <Section title={t("When")}>
         <When {...props} />
+        {values.on === UPSET && (
+          <p class="small muted">
+            {t("Noticing upset customers needs the bot's model, which is in Settings, Features.")}
+          </p>
+        )}
       </Section>
       <Section title={t("If")}>
         <If {...props} />

@@ -40,7 +40,7 @@ function useRuleStarters(): Starter[] | undefined {
   return (
     presets && [
       starter("blank", t("Empty rule"), {}, {}),
-      starter("subject", t("Route by subject"), { subject: ["invoice"] }, { queue }),
+      starter("subject", t("Route by subject"), { subject: [t("invoice")] }, { queue }),
       ...presets,
     ]
   );

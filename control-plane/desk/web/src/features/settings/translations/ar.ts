@@ -13,10 +13,14 @@ export const catalogue: typeof es = {
   "Contact id, or user's e-mail": "معرّف جهة الاتصال أو بريد المستخدم",
   "Further messages may name the person.": "قد تذكر رسائل أخرى هذا الشخص.",
   "Goals, teams and leave": "الأهداف والفرق والإجازات",
+  "ID (optional)": "المعرّف (اختياري)",
   "Mesh records": "سجلات الشبكة المتشابكة",
   "No market pack applies": "لا تنطبق أي حزمة سوق",
   "No system is connected": "لا يوجد نظام مرتبط",
   "Nobody has been erased": "لم تُمحَ بيانات أحد",
+  "Noticing upset customers also needs it.": "يتطلبه أيضًا رصد العملاء المستائين.",
+  "Noticing upset customers needs the bot's model, which is in Settings, Features.":
+    "يتطلب رصد العملاء المستائين نموذج البوت، وهو في الإعدادات، الميزات.",
   "Reconnected: {0}": "أُعيد توصيلها: {0}",
   '"Yes" must be the good answer.': "يجب أن تكون «نعم» هي الإجابة الجيدة.",
   "* stands for all of them.": "* تعني الكل.",
@@ -916,6 +920,10 @@ export const catalogue: typeof es = {
   "The bot's model judges only what adult customers say or write. Turning it off deletes the results.":
     "يقيّم نموذج البوت ما يقوله العملاء البالغون أو يكتبونه فقط. إيقافه يحذف النتائج.",
   "Let a model server notice upset customers": "السماح لخادم نماذج بملاحظة العملاء المستائين",
+  "Use only a-z, 0-9 and “{0}” between them. The step keeps the ID {1}.":
+    "استخدم فقط a-z و0-9 و«{0}» بينها. تحتفظ الخطوة بالمعرّف {1}.",
+  "Whole words match, and a final * allows any ending. Chinese and Japanese words also match inside a sentence.":
+    "تُطابَق الكلمات كاملةً، وتسمح * في آخر الكلمة بأي نهاية. تُطابَق الكلمات الصينية واليابانية داخل الجملة أيضًا.",
   "Without the bot's model, it receives all that customers say and write.":
     "عند غياب نموذج البوت، يتلقى كل ما يقوله العملاء ويكتبونه.",
   "The built-in packs apply": "تُطبَّق الحزم المضمّنة",
@@ -989,8 +997,6 @@ export const catalogue: typeof es = {
     "لا يُنطق النص إلا إذا تعذّر تشغيل الملف الصوتي.",
   "The time is a queue's answer target for calls, and otherwise a channel's reply target. An administrator sets them.":
     "الوقت هو هدف الرد لقائمة الانتظار في المكالمات، وهدف الرد للقناة في غيرها. يضبطهما المسؤول.",
-  "The words must match as a whole, so also add forms such as the plural.":
-    "يجب أن تتطابق الكلمات كاملةً، لذا أضف أيضًا صيغًا مثل الجمع.",
   "Their Reply-To names the customer.": "يحدد حقل Reply-To في رسائلهم العميل.",
   Then: "عندئذ",
   "Then go to": "ثم الانتقال إلى",
@@ -1197,6 +1203,7 @@ export const catalogue: typeof es = {
   Yours: "لك",
   "Zoom in": "تكبير",
   "Zoom out": "تصغير",
+  invoice: "فاتورة",
   "office|team": "المكتب",
   "{0} (does not exist)": "{0} (غير موجود)",
   "{0} answered": "المُجابة: {0}",

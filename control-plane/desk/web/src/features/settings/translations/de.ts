@@ -13,10 +13,14 @@ export const catalogue: typeof es = {
   "Contact id, or user's e-mail": "Kontakt-ID oder E-Mail des Benutzers",
   "Further messages may name the person.": "Weitere Nachrichten könnten die Person nennen.",
   "Goals, teams and leave": "Ziele, Teams und Urlaub",
+  "ID (optional)": "ID (optional)",
   "Mesh records": "Mesh-Datensätze",
   "No market pack applies": "Es gilt kein Marktpaket",
   "No system is connected": "Kein System ist verbunden",
   "Nobody has been erased": "Keine Personendaten wurden gelöscht",
+  "Noticing upset customers also needs it.": "Es ist auch nötig, um verärgerte Kunden zu erkennen.",
+  "Noticing upset customers needs the bot's model, which is in Settings, Features.":
+    "Um verärgerte Kunden zu erkennen, ist das Modell des Bots nötig. Sie finden es unter Einstellungen, Funktionen.",
   "Reconnected: {0}": "Wieder verbunden: {0}",
   '"Yes" must be the good answer.': "„Ja“ muss die gute Antwort sein.",
   "* stands for all of them.": "* steht für alle.",
@@ -947,6 +951,10 @@ export const catalogue: typeof es = {
     "Das Modell des Bots beurteilt nur, was erwachsene Kunden sagen oder schreiben. Das Ausschalten löscht die Ergebnisse.",
   "Let a model server notice upset customers":
     "Einen Modellserver verärgerte Kunden erkennen lassen",
+  "Use only a-z, 0-9 and “{0}” between them. The step keeps the ID {1}.":
+    "Verwenden Sie nur a-z, 0-9 und dazwischen „{0}“. Der Schritt behält die ID {1}.",
+  "Whole words match, and a final * allows any ending. Chinese and Japanese words also match inside a sentence.":
+    "Es zählen ganze Wörter, und ein * am Ende erlaubt jede Endung. Chinesische und japanische Wörter werden auch mitten im Satz gefunden.",
   "Without the bot's model, it receives all that customers say and write.":
     "Ohne das Modell des Bots erhält er alles, was Kunden sagen und schreiben.",
   "The built-in packs apply": "Es gelten die integrierten Pakete",
@@ -1025,8 +1033,6 @@ export const catalogue: typeof es = {
     "Der Text wird nur gesprochen, wenn die Audiodatei nicht abgespielt werden kann.",
   "The time is a queue's answer target for calls, and otherwise a channel's reply target. An administrator sets them.":
     "Als Zeit gilt bei Anrufen die Zielzeit der Warteschlange, sonst die des Kanals. Ein Administrator legt sie fest.",
-  "The words must match as a whole, so also add forms such as the plural.":
-    "Die Wörter müssen als Ganzes übereinstimmen. Fügen Sie daher auch Formen wie den Plural hinzu.",
   "Their Reply-To names the customer.": "Ihr Reply-To nennt den Kunden.",
   Then: "Dann",
   "Then go to": "Dann weiter zu",
@@ -1239,6 +1245,7 @@ export const catalogue: typeof es = {
   Yours: "Gehört Ihnen",
   "Zoom in": "Vergrößern",
   "Zoom out": "Verkleinern",
+  invoice: "Rechnung",
   "office|team": "Büro",
   "{0} (does not exist)": "{0} (existiert nicht)",
   "{0} answered": "{0} beantwortet",

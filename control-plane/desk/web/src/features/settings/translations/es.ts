@@ -11,10 +11,14 @@ export const catalogue = {
   "Contact id, or user's e-mail": "Id de contacto o correo de usuario",
   "Further messages may name the person.": "Puede que otros mensajes mencionen a la persona.",
   "Goals, teams and leave": "Objetivos, equipos y ausencias",
+  "ID (optional)": "ID (opcional)",
   "Mesh records": "Registros de la malla",
   "No market pack applies": "No se aplica ningún paquete de mercado",
   "No system is connected": "No hay ningún sistema conectado",
   "Nobody has been erased": "No se ha suprimido a nadie",
+  "Noticing upset customers also needs it.": "También hace falta para detectar clientes molestos.",
+  "Noticing upset customers needs the bot's model, which is in Settings, Features.":
+    "Para detectar clientes molestos hace falta el modelo del bot, que está en Ajustes, Funciones.",
   "Reconnected: {0}": "Reconectadas: {0}",
   '"Yes" must be the good answer.': "«Sí» debe ser la respuesta buena.",
   "* stands for all of them.": "* significa todas.",
@@ -943,6 +947,10 @@ export const catalogue = {
     "El modelo del bot solo evalúa lo que dicen o escriben los clientes adultos. Al desactivarlo se borran los resultados.",
   "Let a model server notice upset customers":
     "Permitir que un servidor de modelos detecte clientes molestos",
+  "Use only a-z, 0-9 and “{0}” between them. The step keeps the ID {1}.":
+    "Use solo a-z, 0-9 y «{0}» entre ellos. El paso conserva el ID {1}.",
+  "Whole words match, and a final * allows any ending. Chinese and Japanese words also match inside a sentence.":
+    "Coinciden las palabras enteras, y un * final admite cualquier terminación. Las palabras chinas y japonesas coinciden también dentro de una frase.",
   "Without the bot's model, it receives all that customers say and write.":
     "Sin el modelo del bot, recibe todo lo que dicen y escriben los clientes.",
   "The built-in packs apply": "Se aplican los paquetes incluidos",
@@ -1021,8 +1029,6 @@ export const catalogue = {
     "El texto solo se lee si no se puede reproducir el archivo de audio.",
   "The time is a queue's answer target for calls, and otherwise a channel's reply target. An administrator sets them.":
     "El tiempo es el objetivo de respuesta de la cola en las llamadas, y el del canal en lo demás. Los fija un administrador.",
-  "The words must match as a whole, so also add forms such as the plural.":
-    "Las palabras deben coincidir enteras, así que añada también formas como el plural.",
   "Their Reply-To names the customer.": "Su Reply-To indica el cliente.",
   Then: "Entonces",
   "Then go to": "Después ir a",
@@ -1234,6 +1240,7 @@ export const catalogue = {
   Yours: "Suyo",
   "Zoom in": "Acercar",
   "Zoom out": "Alejar",
+  invoice: "factura",
   "office|team": "oficina",
   "{0} (does not exist)": "{0} (no existe)",
   "{0} answered": "{0} {0, plural, one {atendida} many {atendidas} other {atendidas}}",

@@ -13,10 +13,15 @@ export const catalogue: typeof es = {
   "Contact id, or user's e-mail": "ID du contact, ou e-mail de l’utilisateur",
   "Further messages may name the person.": "D’autres messages mentionnent peut-être la personne.",
   "Goals, teams and leave": "Objectifs, équipes et congés",
+  "ID (optional)": "ID (facultatif)",
   "Mesh records": "Données du maillage",
   "No market pack applies": "Aucun pack de marché ne s’applique",
   "No system is connected": "Aucun système n’est connecté",
   "Nobody has been erased": "Aucun effacement n’a eu lieu",
+  "Noticing upset customers also needs it.":
+    "Il est aussi nécessaire pour repérer les clients mécontents.",
+  "Noticing upset customers needs the bot's model, which is in Settings, Features.":
+    "Repérer les clients mécontents nécessite le modèle du bot, qui se trouve dans Paramètres, Fonctionnalités.",
   "Reconnected: {0}": "Reconnectés : {0}",
   '"Yes" must be the good answer.': "« Oui » doit être la réponse favorable.",
   "* stands for all of them.": "* les désigne tous.",
@@ -951,6 +956,10 @@ export const catalogue: typeof es = {
     "Le modèle du bot n’évalue que ce que disent ou écrivent les clients adultes. La désactivation supprime les résultats.",
   "Let a model server notice upset customers":
     "Laisser un serveur de modèles repérer les clients mécontents",
+  "Use only a-z, 0-9 and “{0}” between them. The step keeps the ID {1}.":
+    "N’utilisez que a-z, 0-9 et « {0} » entre eux. L’étape garde l’ID {1}.",
+  "Whole words match, and a final * allows any ending. Chinese and Japanese words also match inside a sentence.":
+    "Les mots correspondent en entier, et un * final accepte toute terminaison. Les mots chinois et japonais sont aussi trouvés au sein d’une phrase.",
   "Without the bot's model, it receives all that customers say and write.":
     "Sans le modèle du bot, il reçoit tout ce que les clients disent et écrivent.",
   "The built-in packs apply": "Les packs intégrés s’appliquent",
@@ -1029,8 +1038,6 @@ export const catalogue: typeof es = {
     "Le texte n’est prononcé que si le fichier audio ne peut pas être lu.",
   "The time is a queue's answer target for calls, and otherwise a channel's reply target. An administrator sets them.":
     "Le délai est l’objectif de réponse de la file pour les appels, et sinon celui du canal. Un administrateur les définit.",
-  "The words must match as a whole, so also add forms such as the plural.":
-    "Les mots doivent correspondre en entier : ajoutez aussi des formes comme le pluriel.",
   "Their Reply-To names the customer.": "Leur Reply-To désigne le client.",
   Then: "Alors",
   "Then go to": "Puis aller à",
@@ -1245,6 +1252,7 @@ export const catalogue: typeof es = {
   Yours: "À vous",
   "Zoom in": "Zoom avant",
   "Zoom out": "Zoom arrière",
+  invoice: "facture",
   "office|team": "bureau",
   "{0} (does not exist)": "{0} (n’existe pas)",
   "{0} answered": "Répondus : {0}",

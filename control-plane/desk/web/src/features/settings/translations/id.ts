@@ -13,10 +13,15 @@ export const catalogue: typeof es = {
   "Contact id, or user's e-mail": "ID kontak, atau email pengguna",
   "Further messages may name the person.": "Pesan lain mungkin menyebut orang ini.",
   "Goals, teams and leave": "Sasaran, tim, dan cuti",
+  "ID (optional)": "ID (opsional)",
   "Mesh records": "Rekod mesh",
   "No market pack applies": "Tidak ada paket pasar yang berlaku",
   "No system is connected": "Tidak ada sistem yang tersambung",
   "Nobody has been erased": "Belum ada yang dihapus permanen",
+  "Noticing upset customers also needs it.":
+    "Model ini juga diperlukan untuk mendeteksi pelanggan yang kesal.",
+  "Noticing upset customers needs the bot's model, which is in Settings, Features.":
+    "Mendeteksi pelanggan yang kesal memerlukan model bot, yang ada di Pengaturan, Fitur.",
   "Reconnected: {0}": "Tersambung kembali: {0}",
   '"Yes" must be the good answer.': '"Ya" harus menjadi jawaban yang baik.',
   "* stands for all of them.": "* mewakili semuanya.",
@@ -937,6 +942,10 @@ export const catalogue: typeof es = {
     "Model bot hanya menilai ucapan atau tulisan pelanggan dewasa. Menonaktifkannya akan menghapus hasilnya.",
   "Let a model server notice upset customers":
     "Izinkan server model mengenali pelanggan yang kesal",
+  "Use only a-z, 0-9 and “{0}” between them. The step keeps the ID {1}.":
+    "Gunakan hanya a-z, 0-9, dan “{0}” di antaranya. ID langkah ini tetap {1}.",
+  "Whole words match, and a final * allows any ending. Chinese and Japanese words also match inside a sentence.":
+    "Kata dicocokkan secara utuh, dan * di akhir mengizinkan akhiran apa pun. Kata Tionghoa dan Jepang juga cocok di dalam kalimat.",
   "Without the bot's model, it receives all that customers say and write.":
     "Tanpa model bot, server ini menerima semua ucapan dan tulisan pelanggan.",
   "The built-in packs apply": "Paket bawaan berlaku",
@@ -1013,8 +1022,6 @@ export const catalogue: typeof es = {
     "Teks hanya dibacakan jika file audio tidak dapat diputar.",
   "The time is a queue's answer target for calls, and otherwise a channel's reply target. An administrator sets them.":
     "Waktunya adalah target jawab antrean untuk panggilan, dan target balasan saluran untuk lainnya. Administrator yang mengaturnya.",
-  "The words must match as a whole, so also add forms such as the plural.":
-    "Kata harus cocok secara utuh, jadi tambahkan juga bentuk berimbuhannya.",
   "Their Reply-To names the customer.": "Reply-To-nya berisi alamat pelanggan.",
   Then: "Maka",
   "Then go to": "Lalu lanjut ke",
@@ -1225,6 +1232,7 @@ export const catalogue: typeof es = {
   Yours: "Milik Anda",
   "Zoom in": "Perbesar",
   "Zoom out": "Perkecil",
+  invoice: "faktur",
   "office|team": "kantor",
   "{0} (does not exist)": "{0} (tidak ada)",
   "{0} answered": "{0} terjawab",

@@ -14,10 +14,14 @@ export const catalogue: typeof es = {
   "Further messages may name the person.":
     "他にも本人に言及しているメッセージがある可能性があります。",
   "Goals, teams and leave": "目標、チーム、休暇",
+  "ID (optional)": "ID（任意）",
   "Mesh records": "メッシュのレコード",
   "No market pack applies": "適用中のマーケットパックはありません",
   "No system is connected": "接続中のシステムはありません",
   "Nobody has been erased": "消去履歴はありません",
+  "Noticing upset customers also needs it.": "顧客の不満の検知にも必要です。",
+  "Noticing upset customers needs the bot's model, which is in Settings, Features.":
+    "顧客の不満の検知には、「設定」の「機能」にあるボットのモデルが必要です。",
   "Reconnected: {0}": "再接続：{0}",
   '"Yes" must be the good answer.': "「はい」が望ましい回答になるようにしてください。",
   "* stands for all of them.": "*はすべてを表します。",
@@ -925,6 +929,10 @@ export const catalogue: typeof es = {
   "The bot's model judges only what adult customers say or write. Turning it off deletes the results.":
     "ボットのモデルは、成人のお客様の発言と文章だけを判定します。オフにすると結果は削除されます。",
   "Let a model server notice upset customers": "モデルサーバーによるお客様の不満の検知を許可する",
+  "Use only a-z, 0-9 and “{0}” between them. The step keeps the ID {1}.":
+    "a-z、0-9と、その間の「{0}」のみ使用できます。ステップのIDは{1}のままです。",
+  "Whole words match, and a final * allows any ending. Chinese and Japanese words also match inside a sentence.":
+    "日本語と中国語の語句は文中でも一致します。英語などは単語全体で一致し、末尾に * を付けると任意の語尾に一致します。",
   "Without the bot's model, it receives all that customers say and write.":
     "ボットのモデルがない場合、お客様の発言と文章がすべて送信されます。",
   "The built-in packs apply": "組み込みのパックが適用されます",
@@ -999,8 +1007,6 @@ export const catalogue: typeof es = {
     "テキストは、音声ファイルを再生できない場合のみ読み上げられます。",
   "The time is a queue's answer target for calls, and otherwise a channel's reply target. An administrator sets them.":
     "時間は、通話ではキューの応答目標、それ以外ではチャネルの返信目標です。管理者が設定します。",
-  "The words must match as a whole, so also add forms such as the plural.":
-    "単語全体が一致する必要があります。複数形などの語形も追加してください。",
   "Their Reply-To names the customer.": "これらのメールでは、Reply-Toが顧客を示します。",
   Then: "実行内容",
   "Then go to": "次の移動先",
@@ -1209,6 +1215,7 @@ export const catalogue: typeof es = {
   Yours: "自社用",
   "Zoom in": "拡大",
   "Zoom out": "縮小",
+  invoice: "請求書",
   "office|team": "オフィス",
   "{0} (does not exist)": "{0}（存在しません）",
   "{0} answered": "応答{0}件",

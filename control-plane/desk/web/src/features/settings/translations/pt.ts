@@ -13,10 +13,15 @@ export const catalogue: typeof es = {
   "Contact id, or user's e-mail": "ID do contato ou e-mail do usuário",
   "Further messages may name the person.": "Outras mensagens podem mencionar a pessoa.",
   "Goals, teams and leave": "Metas, equipes e ausências",
+  "ID (optional)": "ID (opcional)",
   "Mesh records": "Registros da malha",
   "No market pack applies": "Nenhum pacote de mercado se aplica",
   "No system is connected": "Nenhum sistema conectado",
   "Nobody has been erased": "Ninguém teve os dados eliminados",
+  "Noticing upset customers also needs it.":
+    "Ele também é necessário para detectar clientes insatisfeitos.",
+  "Noticing upset customers needs the bot's model, which is in Settings, Features.":
+    "Detectar clientes insatisfeitos exige o modelo do bot, que fica em Configurações, Recursos.",
   "Reconnected: {0}": "Reconectadas: {0}",
   '"Yes" must be the good answer.': "“Sim” deve ser a resposta desejável.",
   "* stands for all of them.": "* representa todos.",
@@ -945,6 +950,10 @@ export const catalogue: typeof es = {
     "O modelo do bot avalia apenas o que clientes adultos dizem ou escrevem. Desativar exclui os resultados.",
   "Let a model server notice upset customers":
     "Permitir que um servidor de modelos detecte clientes irritados",
+  "Use only a-z, 0-9 and “{0}” between them. The step keeps the ID {1}.":
+    "Use apenas a-z, 0-9 e “{0}” entre eles. A etapa mantém o ID {1}.",
+  "Whole words match, and a final * allows any ending. Chinese and Japanese words also match inside a sentence.":
+    "Valem palavras inteiras, e um * no final aceita qualquer terminação. Palavras chinesas e japonesas também coincidem dentro de uma frase.",
   "Without the bot's model, it receives all that customers say and write.":
     "Sem o modelo do bot, ele recebe tudo o que os clientes dizem e escrevem.",
   "The built-in packs apply": "Valem os pacotes integrados",
@@ -1020,8 +1029,6 @@ export const catalogue: typeof es = {
     "O texto só é falado se o arquivo de áudio não puder ser reproduzido.",
   "The time is a queue's answer target for calls, and otherwise a channel's reply target. An administrator sets them.":
     "O tempo é a meta de atendimento da fila para chamadas e, nos demais casos, a meta de resposta do canal. Um administrador as define.",
-  "The words must match as a whole, so also add forms such as the plural.":
-    "As palavras devem coincidir por inteiro, então adicione também formas como o plural.",
   "Their Reply-To names the customer.": "O Reply-To deles indica o cliente.",
   Then: "Então",
   "Then go to": "Depois, ir para",
@@ -1234,6 +1241,7 @@ export const catalogue: typeof es = {
   Yours: "Seu",
   "Zoom in": "Ampliar",
   "Zoom out": "Reduzir",
+  invoice: "fatura",
   "office|team": "escritório",
   "{0} (does not exist)": "{0} (não existe)",
   "{0} answered": "Atendidas: {0}",

@@ -13,10 +13,14 @@ export const catalogue: typeof es = {
   "Contact id, or user's e-mail": "联系人 ID 或用户邮箱",
   "Further messages may name the person.": "可能还有其他消息提及此人。",
   "Goals, teams and leave": "目标、团队和休假",
+  "ID (optional)": "标识（可选）",
   "Mesh records": "网络记录",
   "No market pack applies": "未启用市场包",
   "No system is connected": "尚未连接任何系统",
   "Nobody has been erased": "尚未删除任何人的数据",
+  "Noticing upset customers also needs it.": "识别不满的客户也需要此模型。",
+  "Noticing upset customers needs the bot's model, which is in Settings, Features.":
+    "识别不满的客户需要机器人模型，可在“设置”的“功能”中开启。",
   "Reconnected: {0}": "已重新接通：{0}",
   '"Yes" must be the good answer.': "“是”必须代表好的结果。",
   "* stands for all of them.": "* 表示全部。",
@@ -95,7 +99,7 @@ export const catalogue: typeof es = {
   "Add more steps": "添加更多步骤",
   "Add opening hours, and then choose them in a queue or a phone menu.":
     "添加营业时间，然后在队列或语音菜单中选用。",
-  "Add the chat widget to your website": "在网站上添加聊天窗口",
+  "Add the chat widget to your website": "在网站上添加聊天组件",
   "Add the further days off and the working weekends once the government announces them.":
     "调休和补班日期请在每年放假安排公布后添加。",
   "Add to an article": "添加到文章",
@@ -653,7 +657,7 @@ export const catalogue: typeof es = {
   "Only on request": "仅手动发送",
   "Only report": "仅报告",
   "Only supervisors read what customers have written": "只有主管可以查看客户写的内容",
-  "Only these may show the widget.": "只有这些网站可以显示该组件。",
+  "Only these may show the widget.": "只有这些网站可以显示聊天组件。",
   "Only while the queue is open": "仅在队列开放时",
   "Open a new case": "新建工单",
   "Open now": "当前开放",
@@ -903,6 +907,10 @@ export const catalogue: typeof es = {
   "The bot's model judges only what adult customers say or write. Turning it off deletes the results.":
     "机器人模型只判断成年客户所说或所写的内容。关闭后会删除判断结果。",
   "Let a model server notice upset customers": "允许模型服务器识别不满的客户",
+  "Use only a-z, 0-9 and “{0}” between them. The step keeps the ID {1}.":
+    "只能使用 a-z、0-9，中间可用“{0}”。此步骤的标识仍为 {1}。",
+  "Whole words match, and a final * allows any ending. Chinese and Japanese words also match inside a sentence.":
+    "中文和日文词语出现在句中即可匹配。英文等按整词匹配，末尾加 * 可匹配任意词尾。",
   "Without the bot's model, it receives all that customers say and write.":
     "没有机器人模型时，客户所说和所写的全部内容都会发送给它。",
   "The built-in packs apply": "正在使用内置语言包",
@@ -971,8 +979,6 @@ export const catalogue: typeof es = {
     "仅在音频文件无法播放时朗读此文本。",
   "The time is a queue's answer target for calls, and otherwise a channel's reply target. An administrator sets them.":
     "通话的时限是队列的接听目标，其他则是渠道的回复目标，均由管理员设置。",
-  "The words must match as a whole, so also add forms such as the plural.":
-    "必须整词匹配，因此请同时添加复数等其他词形。",
   "Their Reply-To names the customer.": "其 Reply-To 指明客户。",
   Then: "则",
   "Then go to": "然后转到",
@@ -1037,7 +1043,7 @@ export const catalogue: typeof es = {
   Translation: "翻译",
   "Trunks that are not screened": "不筛查的中继",
   "Try it on a test page": "在测试页面中试用",
-  "Turn off": "关闭",
+  "Turn off": "停用",
   "Turn on the bot's model, recording and translation": "开启机器人模型、录音和翻译",
   Turns: "轮次",
   "Type, and press Enter": "输入后按回车键",
@@ -1084,7 +1090,7 @@ export const catalogue: typeof es = {
   "Waits in a queue": "排队情况",
   "Wait|verb": "等待",
   "Warm transfer": "咨询后转接",
-  "Web chat": "网页聊天",
+  "Web chat": "在线聊天",
   Website: "网站",
   Websites: "网站",
   Weekly: "每周",
@@ -1150,7 +1156,7 @@ export const catalogue: typeof es = {
   "Write as a customer": "以客户身份输入",
   "Write its prompt in every language, or add a sound file.":
     "请为每种语言填写提示语，或添加音频文件。",
-  "Write your phone menu": "编写电话菜单",
+  "Write your phone menu": "编写语音菜单",
   "Written by the model": "由模型生成",
   "Wrong or missed": "错误或遗漏",
   Yes: "是",
@@ -1178,6 +1184,7 @@ export const catalogue: typeof es = {
   Yours: "已拥有",
   "Zoom in": "放大",
   "Zoom out": "缩小",
+  invoice: "发票",
   "office|team": "办公室",
   "{0} (does not exist)": "{0}（不存在）",
   "{0} answered": "已接听 {0}",

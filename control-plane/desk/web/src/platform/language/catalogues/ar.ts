@@ -1170,6 +1170,8 @@ export const catalogue: Catalogue = {
   To: "إلى",
   "To (recipients)": "إلى",
   "To a queue or a colleague": "إلى قائمة انتظار أو زميل",
+  "To take only chats and e-mail, an administrator sets your “Calls at a time” to 0.":
+    "لاستقبال الدردشات والبريد فقط، يضبط المسؤول «المكالمات المتزامنة» لديك على 0.",
   "To {0}": "إلى {0}",
   Today: "اليوم",
   Tomorrow: "غدًا",

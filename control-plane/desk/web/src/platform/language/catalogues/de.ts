@@ -1201,6 +1201,8 @@ export const catalogue: Catalogue = {
   To: "Bis",
   "To (recipients)": "An",
   "To a queue or a colleague": "An eine Warteschlange oder einen Kollegen",
+  "To take only chats and e-mail, an administrator sets your “Calls at a time” to 0.":
+    "Für Chats und E-Mails ohne Anrufe setzt ein Administrator „Gleichzeitige Anrufe“ bei Ihnen auf 0.",
   "To {0}": "An {0}",
   Today: "Heute",
   Tomorrow: "Morgen",

@@ -1190,6 +1190,8 @@ export const catalogue: Catalogue = {
   To: "Hasta",
   "To (recipients)": "Para",
   "To a queue or a colleague": "A una cola o a un compañero",
+  "To take only chats and e-mail, an administrator sets your “Calls at a time” to 0.":
+    "Para atender solo chats y correos, un administrador debe poner sus «Llamadas a la vez» en 0.",
   "To {0}": "Para {0}",
   Today: "Hoy",
   Tomorrow: "Mañana",

@@ -1195,6 +1195,8 @@ export const catalogue: Catalogue = {
   To: "À",
   "To (recipients)": "À",
   "To a queue or a colleague": "Vers une file ou un collègue",
+  "To take only chats and e-mail, an administrator sets your “Calls at a time” to 0.":
+    "Pour ne traiter que les chats et les e-mails, un administrateur règle vos « Appels simultanés » sur 0.",
   "To {0}": "À {0}",
   Today: "Aujourd’hui",
   Tomorrow: "Demain",

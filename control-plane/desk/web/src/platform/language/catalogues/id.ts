@@ -1182,6 +1182,8 @@ export const catalogue: Catalogue = {
   To: "Hingga",
   "To (recipients)": "Kepada",
   "To a queue or a colleague": "Ke antrean atau rekan",
+  "To take only chats and e-mail, an administrator sets your “Calls at a time” to 0.":
+    "Untuk hanya menerima chat dan email, administrator perlu mengatur “Panggilan sekaligus” Anda ke 0.",
   "To {0}": "Kepada {0}",
   Today: "Hari ini",
   Tomorrow: "Besok",

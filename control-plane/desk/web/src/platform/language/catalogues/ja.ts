@@ -1181,6 +1181,8 @@ export const catalogue: Catalogue = {
   To: "終了日",
   "To (recipients)": "宛先",
   "To a queue or a colleague": "キューまたは同僚へ",
+  "To take only chats and e-mail, an administrator sets your “Calls at a time” to 0.":
+    "チャットとメールのみ対応するには、管理者があなたの「同時通話数」を0に設定します。",
   "To {0}": "宛先：{0}",
   Today: "今日",
   Tomorrow: "明日",

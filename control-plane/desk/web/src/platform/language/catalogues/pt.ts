@@ -1188,6 +1188,8 @@ export const catalogue: Catalogue = {
   To: "Até",
   "To (recipients)": "Para",
   "To a queue or a colleague": "Para uma fila ou um colega",
+  "To take only chats and e-mail, an administrator sets your “Calls at a time” to 0.":
+    "Para atender só chats e e-mails, um administrador define suas “Chamadas simultâneas” como 0.",
   "To {0}": "Para {0}",
   Today: "Hoje",
   Tomorrow: "Amanhã",

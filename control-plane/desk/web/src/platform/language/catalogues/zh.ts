@@ -1147,6 +1147,8 @@ export const catalogue: Catalogue = {
   To: "至",
   "To (recipients)": "收件人",
   "To a queue or a colleague": "转给队列或同事",
+  "To take only chats and e-mail, an administrator sets your “Calls at a time” to 0.":
+    "如果只处理聊天和邮件，请由管理员将您的“同时通话数”设为 0。",
   "To {0}": "发给 {0}",
   Today: "今天",
   Tomorrow: "明天",
@@ -1237,7 +1239,7 @@ export const catalogue: Catalogue = {
   Workspace: "工作台",
   "Wrap-up": "话后处理",
   "Wrap-up ends in {0}": "话后处理将在 {0} 后结束",
-  "Write a reply. Type / for a saved one.": "输入回复。输入 / 可选择常用回复。",
+  "Write a reply. Type / for a saved one.": "输入回复。输入 / 可选择快捷回复。",
   "Write to the customer": "给客户发消息",
   Writing: "会话中",
   "Written in {0}": "原文（{0}）",

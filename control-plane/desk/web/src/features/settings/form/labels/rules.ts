@@ -1,12 +1,13 @@
 // The fields that only rules have.
 import type { Specs } from "./spec";
 
-const hint = "The words must match as a whole, so also add forms such as the plural.";
+const hint =
+  "Whole words match, and a final * allows any ending. Chinese and Japanese words also match inside a sentence.";
 
 export const RULES: Specs = {
   "flow.steps.change": { label: "Change the conversation", control: "actions" },
   "flow.idle_minutes": { label: "Minutes without activity" },
-  "flow.subject": { label: "The subject has one of", hint, example: "invoice" },
+  "flow.subject": { label: "The subject has one of", hint },
   "flow.words": { label: "The subject or the message has one of", hint },
   "flow.sender": { label: "The sender is one of", example: "@example.com" },
   "flow.is_paused": { label: "Pause this rule" },
