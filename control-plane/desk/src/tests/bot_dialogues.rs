@@ -41,7 +41,7 @@ async fn an_answer_names_its_source_and_is_never_sent_twice() {
             !customer.talk(&[["How do I return an item?", "colleague"]]).await.contains("30 days")
         );
         let note = customer.note().await;
-        let expected = "did not help.\nFirst question: How do I return an item?\nArticles sent: returns\nSender: ";
+        let expected = "did not help.\nFirst question: How do I return an item?\nArticles sent: How do I return an item?\nSender: ";
         assert!(note.contains(expected), "{note}");
     }
 }
@@ -70,7 +70,7 @@ async fn an_unsure_bot_offers_titles_and_counts_a_yes_as_confirmed() {
                 ["largest discount", "colleague"],
             ])
             .await;
-        assert!(customer.note().await.contains("Offered: card-lost, card-new"));
+        assert!(customer.note().await.contains("Offered: Lost card, New card"));
     }
 }
 

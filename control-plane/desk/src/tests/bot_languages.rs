@@ -85,6 +85,18 @@ async fn a_greeting_gets_a_greeting_in_its_language_and_a_question_after_it_the_
 }
 
 #[tokio::test]
+async fn a_complaint_that_no_article_answers_goes_to_a_person() {
+    let site = site_with_bot().await;
+    for (number, text) in (1..).zip(["我要投诉！", "苦情があります", "Complaint!", "Beschwerde"])
+    {
+        let mut customer = Customer::chat(&site, number);
+        customer.say(text).await;
+        let note = customer.note().await;
+        assert!(note.contains("wants to complain"), "{text}: {note}");
+    }
+}
+
+#[tokio::test]
 async fn a_conversation_follows_a_clear_change_of_language_and_nothing_less() {
     let site = Site::start(false).await;
     site.channel("chat", "", "").await;

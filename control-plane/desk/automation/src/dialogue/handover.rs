@@ -78,17 +78,24 @@ impl From<Reason> for Handover {
 }
 
 impl Dialogue {
+    /// Falls back to the id of a topic whose title was not recorded.
+    fn title_of(&self, topic: &TopicId) -> String {
+        let (TopicId::Article(id) | TopicId::Flow(id)) = topic;
+        let found = self.topic_titles.iter().find(|(known, _)| known == topic);
+        found.map_or(id, |(_, title)| title).clone()
+    }
+
     pub(crate) fn note(&self, reason: &Reason, lines: &[Line], is_verified: bool) -> String {
         let [first, last] = [&self.first_question, &self.question]
             .map(|id| excerpt(Line::text_of(lines, id.as_ref()).unwrap_or_default(), 500));
-        let offered =
-            self.offered.iter().map(|(TopicId::Article(name) | TopicId::Flow(name))| name);
+        let sent = self.sent.iter().map(|name| self.title_of(&TopicId::Article(name.clone())));
+        let offered = self.offered.iter().map(|topic| self.title_of(topic));
         let entries = [
             ("Handover", reason.describe()),
             ("Last question", if last == first { String::new() } else { last }),
             ("First question", first),
-            ("Articles sent", self.sent.join(", ")),
-            ("Offered", Vec::from_iter(offered.cloned()).join(", ")),
+            ("Articles sent", Vec::from_iter(sent).join(", ")),
+            ("Offered", Vec::from_iter(offered).join(", ")),
             ("Values", self.values.join("; ")),
             ("Actions", self.actions.join("; ")),
             ("Sender", if is_verified { "verified" } else { "not verified" }.to_owned()),

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::bot_settings::BotSettings;
 use crate::knowledge::index::TopicId;
 
-/// Of the values and of the actions in a handover's note.
+/// Of the values, the actions and the titles in a handover's note.
 const ENTRIES_MAX: usize = 20;
 const ENTRY_CHARS_MAX: usize = 300;
 
@@ -132,6 +132,8 @@ pub struct Dialogue {
     pub(crate) titles: Vec<String>,
     /// What else might have answered the question.
     pub(crate) alternatives: Vec<TopicId>,
+    /// The titles of `sent` and `offered`, for the note of a handover.
+    topic_titles: Vec<(TopicId, String)>,
     values: Vec<String>,
     actions: Vec<String>,
 }
@@ -156,6 +158,12 @@ impl Dialogue {
     pub(crate) fn record_value(&mut self, step: &str, value: &serde_json::Value) {
         let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         push_entry(&mut self.values, &format!("{step}: {value}"));
+    }
+
+    pub(crate) fn record_title(&mut self, topic: TopicId, title: &str) {
+        self.topic_titles.retain(|(known, _)| *known != topic);
+        self.topic_titles.drain(..self.topic_titles.len().saturating_sub(ENTRIES_MAX - 1));
+        self.topic_titles.push((topic, excerpt(title, ENTRY_CHARS_MAX)));
     }
 
     pub(crate) fn record_action(&mut self, action: &str, result: &str) {

@@ -14,6 +14,34 @@ use crate::knowledge::index::{Intent, TopicId};
 /// Three offers that the customer has ignored are enough.
 const IGNORED_MAX: usize = 3 * OFFERED_MAX;
 
+/// Unlike the `person_phrases` of a pack, these count only if no article or flow fits.
+const COMPLAINT_WORDS: &[&str] = &[
+    "complain*",
+    "beschwer*",
+    "queja*",
+    "reclama*",
+    "plainte*",
+    "plaindre",
+    "komplain",
+    "keluhan",
+    "mengadu",
+    "aduan",
+    "khiếu nại",
+    "ร้องเรียน",
+    "投诉",
+    "投訴",
+    "苦情",
+    "クレーム",
+    "شكوى",
+    "أشتكي",
+    "शिकायत",
+];
+
+fn is_complaint(text: &str) -> bool {
+    let said = tokens(text);
+    COMPLAINT_WORDS.iter().any(|word| has_phrase(&said, word))
+}
+
 impl<'a> Decision<'a> {
     pub(super) fn question(&mut self) -> Result<Action, Need> {
         let query = self.query();
@@ -76,6 +104,9 @@ impl<'a> Decision<'a> {
             return Ok(self.serve(topic, candidates).unwrap_or_else(|| self.miss()));
         }
         self.report_unanswered(ranking.closest_article(settings).cloned());
+        if candidates.is_empty() && is_complaint(&query) {
+            return Ok(Action::HandOver(Reason::Other("The customer wants to complain.")));
+        }
         Ok(if candidates.is_empty() { self.miss() } else { self.offer(candidates) })
     }
 

@@ -79,6 +79,7 @@ impl<'a> Decision<'a> {
     pub(super) fn answer(&mut self, article: &Article, text: &str, is_generated: bool) -> Action {
         self.begin_serving();
         self.state.sent.push(article.name.clone());
+        self.state.record_title(TopicId::Article(article.name.clone()), &article.title);
         let settings = &self.bot.settings;
         let source = Source {
             article: article.name.clone(),
@@ -144,6 +145,7 @@ impl<'a> Decision<'a> {
         for topic in &topics {
             let translated = self.translate_title(topic).filter(|it| !choices.contains(it));
             let title = self.title(topic).unwrap_or_default();
+            self.state.record_title(topic.clone(), title);
             choices.push(translated.unwrap_or_else(|| title.to_owned()));
         }
         self.state.titles.clone_from(&choices);
