@@ -29,6 +29,7 @@ use desk_platform::{App, Desk, HOUR};
 use desk_records::conversations::BOT;
 use desk_records::conversations::channel::adapter::{Limits, refused};
 use desk_records::conversations::channel::{self, Adapter, Channel, Link, Outgoing};
+use desk_records::conversations::public_page::{accepted_languages, word};
 use desk_records::personal_data;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -253,6 +254,7 @@ async fn show_unsaved(_: &Desk, _: Request) -> Result<Response> {
 }
 
 async fn show_page(desk: &Desk, request: Request) -> Result<Response> {
+    let languages = accepted_languages(request.headers());
     let path = request.into_parts().0.uri.path().to_owned();
     let channel = find_channel(desk, &path).await?;
     let chat = channel.settings::<Chat>().ok_or_else(|| not_found("chat"))?;
@@ -262,7 +264,7 @@ async fn show_page(desk: &Desk, request: Request) -> Result<Response> {
         chat.origins.join(" ")
     );
     let page = if path.split('/').count() > 3 {
-        PREVIEW.replace("CHANNEL", &channel.name)
+        render_preview(&channel.name, &languages)
     } else {
         PAGE.to_owned()
     };
@@ -272,4 +274,17 @@ async fn show_page(desk: &Desk, request: Request) -> Result<Response> {
         ("cross-origin-resource-policy", "cross-origin"),
     ];
     Ok((headers, page).into_response())
+}
+
+/// Writes the test page in the first of the browser's languages that has a translation.
+fn render_preview(channel: &str, languages: &[String]) -> String {
+    let english = word("preview_heading", Some("en"));
+    let is_known =
+        |tag: &&str| tag.starts_with("en") || word("preview_heading", Some(*tag)) != english;
+    let language = languages.iter().map(String::as_str).find(is_known).unwrap_or("en");
+    let mut page = PREVIEW.replace("lang=\"en\"", &format!("lang=\"{language}\""));
+    for key in ["preview_title", "preview_heading", "preview_try", "preview_embed"] {
+        page = page.replace(&key.to_uppercase(), word(key, Some(language)));
+    }
+    page.replace("CHANNEL", channel)
 }
