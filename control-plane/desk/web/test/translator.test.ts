@@ -45,6 +45,8 @@ test("names, and the words of customers and of other servers, stay as they are",
     ['the folder "it is empty" cannot be opened', '无法打开文件夹 "it is empty"'],
     ["the queue {1} $& is closed", "队列 {1} $& 已关闭"],
     ["constructor", "constructor"],
+    ["failed to connect", "failed to connect"],
+    ["the centre has no queue back to school", "队列 back to school 不存在"],
     ["An unknown text: with parts, too", "An unknown text: with parts, too"],
   ] as const)
     assert.equal(chinese(english), shown);

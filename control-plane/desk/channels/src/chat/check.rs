@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use desk_platform::Desk;
 use desk_platform::health::Level;
+use desk_platform::names::{Kind, Names};
 use desk_records::conversations::channel::Channel;
 use desk_records::conversations::channel::adapter::Diagnosis;
 
@@ -44,12 +45,13 @@ async fn check_mail(desk: &Desk, channel: &Channel, chat: &Chat) -> Result<(Leve
 
 pub(super) async fn check_all(desk: &Desk) -> Result<String> {
     let channels = Channel::all(desk, &mut desk.store.read().await?).await?;
+    let names = Names::load(&mut desk.store.read().await?, Kind::Channel).await?;
     let mut problems = Vec::new();
     for channel in &channels {
         let Some(chat) = channel.settings::<Chat>() else { continue };
         let (level, message) = check_mail(desk, channel, chat).await?;
         if level != Level::Ok {
-            problems.push(format!("channel {}: {message}", channel.name));
+            problems.push(format!("channel {}: {message}", names.get(&channel.name)));
         }
     }
     ensure!(problems.is_empty(), "{}", problems.join("; "));

@@ -47,7 +47,7 @@ pub(crate) struct AccessEnded {
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Capacity {
-    voice: u8,
+    pub(crate) voice: u8,
     /// Conversations on every text channel but e-mail.
     pub chat: u8,
     pub email: u8,

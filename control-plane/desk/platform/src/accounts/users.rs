@@ -150,7 +150,8 @@ pub(super) async fn check_second_factors(desk: &Desk) -> Result<String> {
 
 pub(super) async fn check_agents(desk: &Desk) -> Result<String> {
     let users = User::all(&mut desk.store.read().await?).await?;
-    let count = users.iter().filter(|user| user.rights.is_agent()).count();
-    ensure!(count > 0, "no user has the role agent");
+    ensure!(users.iter().any(|user| user.rights.is_agent()), "no user has the role agent");
+    let takes_calls = |user: &&User| user.rights.is_agent() && user.rights.capacity.voice > 0;
+    let count = users.iter().filter(takes_calls).count();
     Ok(format!("{count} can take calls"))
 }

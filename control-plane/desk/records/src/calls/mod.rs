@@ -53,7 +53,8 @@ pub fn register(app: &mut App) {
             ("test_call", Restore::Backup, Lifetime::Expires),
         ],
     );
-    let fix = "store the menu with --events-url and desk's secret, call it, and see meshctl doctor";
+    let fix = "make a test call; if this warning stays, \
+               store the menu with --events-url and desk's secret, call it, and see meshctl doctor";
     app.check("events", Level::Warning, fix, |desk| Box::pin(check_events(desk)));
 }
 

@@ -18,6 +18,8 @@ const SEPARATOR = /[:;,] /g;
 const SUBJECT = /^(?!\d)\S*[^\s:;,](?: \S*[^\s:;,]){0,2}$/;
 /** A key in backticks becomes its label, and a value in quotes is never translated. */
 const TRANSLATION_PART = /`([^`]+)`|([“„«「"]\s?)?\{(\d)\}/g;
+/** A template such as "{0} to {1}" would fit many sentences, so it takes only numbers and dates. */
+const GENERIC = /^\{\d\} \w{1,4} \{\d\}$/;
 const RIGHT_TO_LEFT = /[\u0590-\u08ff]/;
 /** Bounds the work for a line with many separators. */
 const READINGS_MAX = 400;
@@ -25,8 +27,9 @@ const READINGS_MAX = 400;
 function compile([english, translation]: [string, string]) {
   const parts = english.split(PLACEHOLDER);
   const literals = parts.filter((_, index) => index % 2 === 0);
+  const value = GENERIC.test(english) ? "[^\\s\\d]*\\d\\S*" : ".*?";
   const source = parts.map((part, index) =>
-    index % 2 ? `(?<v${part}>.*?)` : part.replace(/[$()*+.?[\\\]^{|}]/g, "\\$&"),
+    index % 2 ? `(?<v${part}>${value})` : part.replace(/[$()*+.?[\\\]^{|}]/g, "\\$&"),
   );
   const takesSubject = /^[a-z]/.test(english) && !/^\S+( \{0\})?$/.test(english);
   const subject = takesSubject ? "(?:(?<subject>.+?) )??" : "";
