@@ -25,7 +25,7 @@ fn a_new_deployment_shows_the_erp_records_asks_the_survey_and_erases() {
         desk.record(mesh, "acme", "eu").await?;
         desk.serve().await?;
         let check = desk.run("check").await?;
-        ensure!(check.matches("warning").count() == 4, "{check}");
+        ensure!(check.matches("\nwarning ").count() == 4, "{check}");
         ensure!(
             check.contains("warning  lax setting") && check.contains("audit log: all"),
             "{check}"
