@@ -1,6 +1,7 @@
 // The form of what a macro or a rule does to a conversation.
 
 import { Select } from "ui";
+import { LIVE } from "ui/query";
 import { t } from "../../platform/language";
 import { presetOptions } from "../../platform/language/presets";
 import { namedOptions } from "../../platform/names";
@@ -62,7 +63,8 @@ function LabelsField(props: { title: string; ids: string[]; onChange: (ids: stri
 
 export function ActionsFields({ value, onChange }: Props) {
   const actions = { ...NO_ACTIONS, ...value };
-  const { queues, colleagues } = useTargets();
+  // A queue that was just added reaches the router's list a few seconds later.
+  const { queues, colleagues } = useTargets(LIVE);
   const dispositions = useConversationOutcomes();
   const set = (part: Partial<Actions>) => onChange({ ...actions, ...part });
   const none = t("No change");

@@ -29,8 +29,8 @@ interface Row {
 
 export const canOwn = (colleague: Schemas["Colleague"]) => colleague.takes_conversations;
 
-export const useTargets = () => ({
-  queues: useQuery("GET /v1/centre", {}, 6 * SLOW).data?.queues ?? [],
+export const useTargets = (queueInterval = 6 * SLOW) => ({
+  queues: useQuery("GET /v1/centre", {}, queueInterval).data?.queues ?? [],
   colleagues: useQuery("GET /v1/colleagues", {}, 6 * SLOW).data?.items ?? [],
 });
 
