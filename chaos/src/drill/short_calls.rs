@@ -151,11 +151,13 @@ impl PlacedCall {
         let reports = reports.get(self.earlier_reports..).unwrap_or_default();
         let tried =
             |report: &&Report| self.tries.iter().any(|(_, number)| *number == report.number);
+        // An answer may have crossed the CANCEL of an earlier try.
         let caller = reports
             .iter()
             .filter(|r| r.side == Side::Caller && r.from == *from)
             .filter(tried)
-            .find(|r| r.answered.is_some() && r.packet_log.is_some());
+            .filter(|r| r.answered.is_some() && r.packet_log.is_some())
+            .max_by_key(|r| r.ended);
         let callee = reports.iter().filter(|r| r.side == Side::Callee && r.to == *to);
         let callee = callee.filter(|r| r.answered.is_some()).max_by_key(|r| r.ended);
         let ended = caller.map_or(self.tried_at + ANSWER_TIMEOUT, |r| r.ended);
@@ -187,7 +189,8 @@ fn wrong(caller: Option<&Report>, callee: Option<&Report>, placed: &PlacedCall) 
     let (Some(a), Some(b)) = (&caller.packet_log, &callee.packet_log) else {
         return Some("no sound".into());
     };
-    let spoken = (caller.ended - caller.answered.unwrap_or_default()).as_secs_f64() * 50.0;
+    // `ended` would include the wait for the response to the BYE, in which nobody speaks.
+    let spoken = caller.talked.as_secs_f64() * 50.0;
     let heard = [a.voice(b.talk_start).len(), b.voice(a.talk_start).len()];
     let least = heard.into_iter().min().unwrap_or(0) as f64;
     (least < spoken * HEARD_MIN).then(|| format!("{least} of {spoken:.0} packets heard"))
