@@ -189,9 +189,13 @@ fn wrong(caller: Option<&Report>, callee: Option<&Report>, placed: &PlacedCall) 
     let (Some(a), Some(b)) = (&caller.packet_log, &callee.packet_log) else {
         return Some("no sound".into());
     };
-    // `ended` would include the wait for the response to the BYE, in which nobody speaks.
-    let spoken = caller.talked.as_secs_f64() * 50.0;
-    let heard = [a.voice(b.talk_start).len(), b.voice(a.talk_start).len()];
-    let least = heard.into_iter().min().unwrap_or(0) as f64;
-    (least < spoken * HEARD_MIN).then(|| format!("{least} of {spoken:.0} packets heard"))
+    // The callee speaks on until the BYE arrives, and an overloaded talker skips packets.
+    let due = caller.talked.as_secs_f64() * 50.0;
+    let judge = |heard: Vec<Instant>, talker: &Report| {
+        let heard = heard.len() as f64;
+        let spoken = due.min(talker.heard.sent as f64);
+        let is_short = heard == 0.0 || heard < spoken * HEARD_MIN;
+        is_short.then(|| format!("{heard} of {spoken:.0} packets heard"))
+    };
+    judge(a.voice(b.talk_start), callee).or_else(|| judge(b.voice(a.talk_start), caller))
 }
