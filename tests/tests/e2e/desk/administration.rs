@@ -56,41 +56,59 @@ pub(super) async fn start() -> Result<(Scene, Desk, Api, Browser)> {
 fn an_administrator_routes_a_number_through_a_new_menu_without_a_shell() {
     crate::run(async {
         let (scene, desk, api, browser) = start().await?;
-        let page = open(&browser, desk.link().await?.trim_end_matches("&no-password")).await?;
-        page.click("dialog header button").await?;
-        has_loaded(&page, "1 of 10 done").await?;
-        inspect(&page, "desk-start").await?;
+        route_a_number(&scene, &desk, &api, &browser).await.map(drop)
+    });
+}
 
-        add_a_skill_and_a_queue(&page).await?;
-        add_hours(&page).await?;
-        apply_the_hours(&page, &api).await?;
-        let prompt = Prompts::cut(8)?.file("/3.wav").context("no prompt")?;
-        build_the_menu(&page, &prompt).await?;
-        click(&page, "Assign a number").await?;
-        page.wait_for("document.querySelector('dialog [name=menu]').value === 'acme-main-line'")
-            .await?;
-        submit(&page, "number", &[("number", NUMBER)]).await?;
-        page.wait_for("!document.querySelector('dialog')").await?;
-        let _waiting = call_the_queue(&scene, &prompt).await?;
-        call_a_draft(&page, &browser, &scene, &api).await?;
-        undo_a_deleted_step(&page, &api).await?;
-        call_on_a_holiday(&page, &scene).await?;
-        // The first caller still waits.
-        let now = jiff::Timestamp::now().as_millisecond();
-        let report = api.get(&format!("/v1/report?from={}&to={now}", now - 3_600_000)).await?;
-        ensure!(report["total"]["abandoned"] == 0, "{report}");
-        await_ticket(&scene, "billing").await?;
-        undo_the_holiday(&page, &api).await?;
-        visit(&page, "desk-numbers", "/settings/numbers", r"Yours\s+Main line").await?;
-        undo_the_menu_of_a_number(&page).await?;
-        go(&page, "/start").await?;
-        shows(&page, "5 of 10 done").await?;
-
+#[test]
+fn long_administrators_save_at_once_screen_calls_and_work_in_chinese() {
+    crate::run(async {
+        let (scene, desk, api, browser) = start().await?;
+        let (page, _waiting) = route_a_number(&scene, &desk, &api, &browser).await?;
         let other = open(&browser, &desk.link().await?).await?;
         save_at_once(&page, &other, &api).await?;
         screen_calls(&other, &api).await?;
         super::names::work_in_chinese(&other, &browser, &api).await
     });
+}
+
+/// Returns the administrator's page, and the caller who still waits.
+async fn route_a_number(
+    scene: &Scene,
+    desk: &Desk,
+    api: &Api,
+    browser: &Browser,
+) -> Result<(Page, Running)> {
+    let page = open(browser, desk.link().await?.trim_end_matches("&no-password")).await?;
+    page.click("dialog header button").await?;
+    has_loaded(&page, "1 of 10 done").await?;
+    inspect(&page, "desk-start").await?;
+
+    add_a_skill_and_a_queue(&page).await?;
+    add_hours(&page).await?;
+    apply_the_hours(&page, api).await?;
+    let prompt = Prompts::cut(8)?.file("/3.wav").context("no prompt")?;
+    build_the_menu(&page, &prompt).await?;
+    click(&page, "Assign a number").await?;
+    page.wait_for("document.querySelector('dialog [name=menu]').value === 'acme-main-line'")
+        .await?;
+    submit(&page, "number", &[("number", NUMBER)]).await?;
+    page.wait_for("!document.querySelector('dialog')").await?;
+    let waiting = call_the_queue(scene, &prompt).await?;
+    call_a_draft(&page, browser, scene, api).await?;
+    undo_a_deleted_step(&page, api).await?;
+    call_on_a_holiday(&page, scene).await?;
+    // The first caller still waits.
+    let now = jiff::Timestamp::now().as_millisecond();
+    let report = api.get(&format!("/v1/report?from={}&to={now}", now - 3_600_000)).await?;
+    ensure!(report["total"]["abandoned"] == 0, "{report}");
+    await_ticket(scene, "billing").await?;
+    undo_the_holiday(&page, api).await?;
+    visit(&page, "desk-numbers", "/settings/numbers", r"Yours\s+Main line").await?;
+    undo_the_menu_of_a_number(&page).await?;
+    go(&page, "/start").await?;
+    shows(&page, "5 of 10 done").await?;
+    Ok((page, waiting))
 }
 
 pub(crate) async fn save(page: &Page, button: &str) -> Result<()> {
