@@ -6,6 +6,7 @@ use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use serde_json::json;
 use tests::console::{check_on_phone, go, has_loaded, shows};
 use tests::desk::{Api, CHAT_SECRET, HOTLINE, init, start_mesh, write_in_chat};
+use tests::scene::Scene;
 
 use super::page::{click, fill, open, open_row, press, submit};
 use super::telephony::{give_certificate, grant_role};
@@ -52,16 +53,34 @@ async fn await_text(page: &Page, text: &str) -> Result<()> {
     page.wait_for(&format!("document.querySelector({EDITOR:?}).value === {text:?}")).await
 }
 
+async fn start_desk() -> Result<(Scene, Desk)> {
+    let scene = start_mesh(&["fra1"]).await?;
+    let mut desk = init(&scene.mesh).await?;
+    desk.connect(&scene.mesh, HOTLINE).await?;
+    desk.put("channel web", "chat", CHAT_SECRET, |text| text).await?;
+    give_certificate(&desk, &scene.mesh)?;
+    grant_role(&scene.mesh).await?;
+    desk.serve().await?;
+    Ok((scene, desk))
+}
+
+#[test]
+fn long_every_sign_of_a_new_message_appears_within_two_seconds() {
+    run(async {
+        let (scene, desk) = start_desk().await?;
+        let browser = BrowserOptions::new(Engine::Chromium).start(scene.mesh.dir()).await?;
+        let agent = open(&browser, &desk.link().await?).await?;
+        accept_two_chats(&agent, &desk).await?;
+        let (alerts, last) = notice_a_message(&agent, &desk).await?;
+        ensure!(last <= ALERT_MS_MAX.into(), "{alerts} came up to {last} ms after the message");
+        Ok(())
+    });
+}
+
 #[test]
 fn two_agents_are_alerted_mention_each_other_and_lose_no_text() {
     run(async {
-        let scene = start_mesh(&["fra1"]).await?;
-        let mut desk = init(&scene.mesh).await?;
-        desk.connect(&scene.mesh, HOTLINE).await?;
-        desk.put("channel web", "chat", CHAT_SECRET, |text| text).await?;
-        give_certificate(&desk, &scene.mesh)?;
-        grant_role(&scene.mesh).await?;
-        desk.serve().await?;
+        let (scene, desk) = start_desk().await?;
         let api = Api::new(&desk).await?;
         let outcomes = json!({ "text": "conversation_dispositions = ['Refunded']" });
         api.send("PUT /v1/documents/settings/workspace", &outcomes).await?;
@@ -113,7 +132,8 @@ async fn accept_two_chats(agent: &Page, desk: &Desk) -> Result<()> {
     agent.wait_for("!document.querySelector('.count.new') && document.title[0] !== '('").await
 }
 
-async fn notice_a_message(agent: &Page, desk: &Desk) -> Result<()> {
+/// Returns when each sign appeared, and the milliseconds from the message to the last one.
+async fn notice_a_message(agent: &Page, desk: &Desk) -> Result<(String, i64)> {
     // An offer may just have made the sound, which is not repeated at once.
     agent.wait_for("chime.paused && !(await navigator.locks.query()).held.some((it) => it.name === 'chime')").await?;
     agent.run(WATCH_ALERTS).await?;
@@ -124,10 +144,10 @@ async fn notice_a_message(agent: &Page, desk: &Desk) -> Result<()> {
     let alerts: String = agent.eval("JSON.stringify(alerts)").await?;
     ensure!(waited.is_ok(), "of {signs} there are only {alerts}");
     let last: i64 = agent.eval(&format!("Math.max(...Object.values(alerts)) - {sent_at}")).await?;
-    ensure!(last <= ALERT_MS_MAX.into(), "{alerts} came up to {last} ms after the message");
     agent.run("delete document.hasFocus").await?;
     open_row(agent, "Erika").await?;
-    agent.wait_for("!document.querySelector('.count.new') && document.title[0] !== '('").await
+    agent.wait_for("!document.querySelector('.count.new') && document.title[0] !== '('").await?;
+    Ok((alerts, last))
 }
 
 async fn label_and_filter(agent: &Page) -> Result<()> {
