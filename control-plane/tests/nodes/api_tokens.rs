@@ -123,12 +123,17 @@ fn program(cluster: &Cluster, arguments: &str) -> Caller {
     bearer(meshctl(cluster, &format!("tokens create --api {arguments}"))["token"].as_str().unwrap())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_token_is_worth_its_roles_and_no_more() {
-    let mut cluster = Cluster::start().await;
+async fn start_cluster() -> Cluster {
+    let cluster = Cluster::start().await;
     cluster.issue("ca", Kind::Service, "console", "eu");
     let dry_run = async || attempt(&cluster, "tokens create --api x --dry-run").ok();
     eventually("the feature level has risen", dry_run).await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_is_worth_its_roles_and_no_more() {
+    let cluster = start_cluster().await;
     tokens_name_only_services_and_users(&cluster).await;
     the_gateway_can_only_create_sessions(&cluster).await;
     a_bad_token_never_falls_back_to_the_certificate(&cluster).await;
@@ -140,8 +145,16 @@ async fn a_token_is_worth_its_roles_and_no_more() {
     a_revocation_ends_tokens_and_sessions(&cluster).await;
     app_tokens_may_expire(&cluster);
     a_node_acts_for_a_tenant_only_with_its_valid_app_token(&cluster).await;
-    the_doctor_warns_before_a_token_expires(&cluster).await;
     tokens_cannot_renew_watch_or_act_as_nodes(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_a_token_is_judged_like_a_certificate_and_expires_without_a_quorum() {
+    let mut cluster = start_cluster().await;
+    meshctl(&cluster, "tenants put acme");
+    meshctl(&cluster, "roles bind user/boss admin");
+    a_login_link_only_gives_one_session(&cluster).await;
+    the_doctor_warns_before_a_token_expires(&cluster).await;
     every_rpc_gives_a_token_and_a_certificate_the_same_decision(&cluster).await;
     sessions_work_and_tokens_expire_without_a_quorum(&mut cluster).await;
 }
@@ -167,10 +180,11 @@ async fn tokens_name_only_services_and_users(cluster: &Cluster) {
 }
 
 async fn the_gateway_can_only_create_sessions(cluster: &Cluster) {
+    let channel = connect(cluster, &GATEWAY);
     for method in proto::schema::methods() {
         // Config/Apply checks the rights for each change, and an empty request has none.
         if !["Enrollment/", "/Whoami", "Config/Apply"].iter().any(|open| method.contains(open)) {
-            let answer = ask(cluster, &GATEWAY, method, Vec::new()).await;
+            let answer = ask_over(channel.clone(), &GATEWAY, method, Vec::new()).await;
             assert_eq!(verdict(answer), "PERMISSION_DENIED", "{method}");
         }
     }

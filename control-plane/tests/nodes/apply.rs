@@ -71,9 +71,23 @@ fn every_kind() -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_kind_is_applied_exported_and_pruned() {
     let cluster = Cluster::start().await;
-    let anna = |line: &str, code, words: &str| check(&cluster, "anna", line, code, words);
+    apply_export_and_prune(&cluster);
+    review_secrets_and_conflicts(&cluster);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_a_large_plan_is_applied_in_parts_and_resumed() {
+    let cluster = Cluster::start().await;
+    apply_export_and_prune(&cluster);
+    resume_a_large_plan(&cluster);
+    cluster.stop().await;
+}
+
+fn apply_export_and_prune(cluster: &Cluster) {
+    let anna = |line: &str, code, words: &str| check(cluster, "anna", line, code, words);
     let text = every_kind();
-    write(&cluster, "a.toml", &text);
+    write(cluster, "a.toml", &text);
     anna("diff -f a.toml", 4, "+ centres/shop");
     anna("apply -f a.toml", 1, "no terminal to confirm the plan on: add --yes");
     anna("tenants get shop", 1, "NOT_FOUND");
@@ -93,14 +107,14 @@ async fn every_kind_is_applied_exported_and_pruned() {
         "centres shop",
     ] {
         let (kind, id) = name.split_once(' ').unwrap();
-        printed[kind][id] = json(&cluster, "anna", &format!("{kind} get {id}"));
+        printed[kind][id] = json(cluster, "anna", &format!("{kind} get {id}"));
     }
     let plan_of = |file: &str| {
-        let (_, out, stderr) = meshctl(&cluster, "anna", &format!("diff -f {file} -o json"));
+        let (_, out, stderr) = meshctl(cluster, "anna", &format!("diff -f {file} -o json"));
         serde_json::from_str::<serde_json::Value>(&out).expect(&stderr)
     };
-    printed["menus"]["reception"] = json(&cluster, "anna", "menus get reception");
-    write(&cluster, "get.json", &printed.to_string());
+    printed["menus"]["reception"] = json(cluster, "anna", "menus get reception");
+    write(cluster, "get.json", &printed.to_string());
     let plan = plan_of("get.json");
     assert!(
         plan["steps"].as_array().unwrap().iter().all(|step| step["action"] == "delete"),
@@ -115,20 +129,16 @@ async fn every_kind_is_applied_exported_and_pruned() {
     anna("apply -f git/main --yes", 1, "add --take-over");
     anna("apply -f git/main --yes --take-over", 0, "trunks/old (taken over");
     anna("diff -f git/main", 0, "no differences");
-    assert!(meshctl(&cluster, "anna", "trunks list -o json").1.contains("hunter2"));
+    assert!(meshctl(cluster, "anna", "trunks list -o json").1.contains("hunter2"));
 
-    write(&cluster, "a.toml", &text.replace("mesh = \"demo\"", "mesh = \"test\""));
+    write(cluster, "a.toml", &text.replace("mesh = \"demo\"", "mesh = \"test\""));
     anna("apply -f a.toml --yes", 1, "a.toml:2: INVALID");
-    write(&cluster, "a.toml", "mesh = 'demo'\nset = 'office'\n");
+    write(cluster, "a.toml", "mesh = 'demo'\nset = 'office'\n");
     let count = plan_of("a.toml")["steps"].as_array().unwrap().len();
     anna("apply -f a.toml --yes", 1, &format!("add --delete {count}"));
     anna(&format!("apply -f a.toml --yes --delete {count}"), 0, "- tenants/shop");
     anna("export --set office", 1, "nothing to export");
     anna("trunks get old", 0, "192.0.2.7");
-
-    review_secrets_and_conflicts(&cluster);
-    resume_a_large_plan(&cluster);
-    cluster.stop().await;
 }
 
 fn review_secrets_and_conflicts(cluster: &Cluster) {

@@ -21,8 +21,12 @@ pub(crate) fn ask_about<'a>(mut words: impl Iterator<Item = &'a str>) -> Output 
     output.unwrap_or_else(|why| panic!("{}: {why}; run `cargo build`", program.display()))
 }
 
+/// Several releases ask about the same verb, and each question costs a process.
 fn ask_for_help(line: &str) -> Output {
-    ask_about(line.split(' '))
+    thread_local!(static ANSWERS: RefCell<BTreeMap<String, Output>> = RefCell::default());
+    ANSWERS.with_borrow_mut(|answers| {
+        answers.entry(line.to_owned()).or_insert_with(|| ask_about(line.split(' '))).clone()
+    })
 }
 
 /// How something is written (`--port <PORT>`), and what it means.

@@ -1,9 +1,10 @@
 //! `up --dir` as an ordinary user.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use chaos::peers::browser::{BrowserOptions, Engine};
+use chaos::peers::browser::{Browser, BrowserOptions, Engine, Page};
 use chaos::peers::sipp::Sipp;
 use chaos::process::{Process, Signal};
 use chaos::wait::eventually;
@@ -72,61 +73,72 @@ impl Laptop {
     }
 }
 
+/// Returns `up`, and the browser and page of an administrator who has taken a test call.
+async fn start_and_call(laptop: &Laptop, dir: &Path) -> Result<(Process, Browser, Page)> {
+    let (up, printed) = laptop.up("--admin you@example.com").await?;
+    expect(&printed, &["http://localhost:8000", "192.168.1.5", "20000-20001", "VOXMESH_CONFIG"])?;
+    let printed = logged(up.log(), "#login=").await?;
+    let browser = BrowserOptions::new(Engine::Chromium).start(dir).await?;
+    let agent = log_in(&browser, link_in(&printed)?).await?;
+    test_call(&browser, &agent).await?;
+    laptop.0.refused(&format!("ls {DIR}/recordings/main"))?;
+    go(&agent, "/settings/features").await?;
+    load_axe(&agent).await?;
+    click(&agent, "Record calls").await?;
+    submit(&agent, "record-calls", &[]).await?;
+    shows(&agent, "Menus that record: 1 of 1").await?;
+    expect(&laptop.refused(&format!("up --dir {DIR}"))?, &["another `meshctl up`"])?;
+    Ok((up, browser, agent))
+}
+
 #[test]
-fn a_test_call_has_audio_and_users_survive_a_kill_and_a_new_address() {
-    run_apart(
-        "up::directory::a_test_call_has_audio_and_users_survive_a_kill_and_a_new_address",
-        async {
-            let laptop = Laptop::new()?;
-            let dir = tempfile::tempdir()?;
-            let (mut up, printed) = laptop.up("--admin you@example.com").await?;
-            expect(
-                &printed,
-                &["http://localhost:8000", "192.168.1.5", "20000-20001", "VOXMESH_CONFIG"],
-            )?;
-            let printed = logged(up.log(), "#login=").await?;
-            let browser = BrowserOptions::new(Engine::Chromium).start(dir.path()).await?;
-            let agent = log_in(&browser, link_in(&printed)?).await?;
-            test_call(&browser, &agent).await?;
-            laptop.0.refused(&format!("ls {DIR}/recordings/main"))?;
-            go(&agent, "/settings/features").await?;
-            load_axe(&agent).await?;
-            click(&agent, "Record calls").await?;
-            submit(&agent, "record-calls", &[]).await?;
-            shows(&agent, "Menus that record: 1 of 1").await?;
-            expect(&laptop.refused(&format!("up --dir {DIR}"))?, &["another `meshctl up`"])?;
+fn a_test_call_has_audio_and_is_not_recorded_unasked() {
+    run_apart("up::directory::a_test_call_has_audio_and_is_not_recorded_unasked", async {
+        let laptop = Laptop::new()?;
+        let dir = tempfile::tempdir()?;
+        let (mut up, _browser, _agent) = start_and_call(&laptop, dir.path()).await?;
+        ensure!(up.stop(TIMEOUT).is_some_and(|status| status.success()), "{}", up.log_tail(20));
+        laptop.0.refused(PROCESSES).map(drop)
+    });
+}
 
-            up.signal(Signal::KILL)?;
-            laptop.until(&format!("! {PROCESSES}")).await?;
-            sh("ip address flush dev wifi; ip address add 10.1.2.3/24 dev wifi")?;
-            for command in ["health", "doctor"] {
-                expect(&laptop.refused(command)?, &["host_address_gone", "address 192.168.1.5"])?;
-            }
-            let (mut up, printed) = laptop.up("").await?;
-            expect(&printed, &["media.address = \"10.1.2.3\""])?;
-            laptop.0.refused(&format!("grep -r --include '*.toml' 192.168.1.5 {DIR}"))?;
-            go(&agent, "/settings").await?;
-            agent.reload().await?;
-            shows(&agent, "you@example.com").await?;
-            go(&agent, "/").await?;
-            shows(&agent, "Connected").await?;
-            if agent.eval("document.body.innerText.includes('Start taking calls')").await? {
-                click(&agent, "Start taking calls").await?;
-            }
-            test_call(&browser, &agent).await?;
-            laptop.0.run(&format!("test $(grep -c . {DIR}/pop/data/cdr.jsonl) -ge 3"))?;
-            laptop.until(&format!("find {DIR}/recordings -name '*.end' | grep .")).await?;
-            let listed = laptop.meshctl("recordings list")?;
-            let id = listed.split_whitespace().find(|it| it.len() == 34 && it.starts_with("RE"));
-            let key = format!("--private-key {DIR}/desk/recording-store.key");
-            laptop.meshctl(&format!("recordings verify {} {key}", id.unwrap_or_default()))?;
-            go(&agent, "/settings/health").await?;
-            shows(&agent, "desk reads what the menus record").await?;
+#[test]
+fn long_users_and_settings_survive_a_kill_and_a_new_address() {
+    run_apart("up::directory::long_users_and_settings_survive_a_kill_and_a_new_address", async {
+        let laptop = Laptop::new()?;
+        let dir = tempfile::tempdir()?;
+        let (mut up, browser, agent) = start_and_call(&laptop, dir.path()).await?;
 
-            ensure!(up.stop(TIMEOUT).is_some_and(|status| status.success()), "{}", up.log_tail(20));
-            laptop.0.refused(PROCESSES).map(drop)
-        },
-    );
+        up.signal(Signal::KILL)?;
+        laptop.until(&format!("! {PROCESSES}")).await?;
+        sh("ip address flush dev wifi; ip address add 10.1.2.3/24 dev wifi")?;
+        for command in ["health", "doctor"] {
+            expect(&laptop.refused(command)?, &["host_address_gone", "address 192.168.1.5"])?;
+        }
+        let (mut up, printed) = laptop.up("").await?;
+        expect(&printed, &["media.address = \"10.1.2.3\""])?;
+        laptop.0.refused(&format!("grep -r --include '*.toml' 192.168.1.5 {DIR}"))?;
+        go(&agent, "/settings").await?;
+        agent.reload().await?;
+        shows(&agent, "you@example.com").await?;
+        go(&agent, "/").await?;
+        shows(&agent, "Connected").await?;
+        if agent.eval("document.body.innerText.includes('Start taking calls')").await? {
+            click(&agent, "Start taking calls").await?;
+        }
+        test_call(&browser, &agent).await?;
+        laptop.0.run(&format!("test $(grep -c . {DIR}/pop/data/cdr.jsonl) -ge 3"))?;
+        laptop.until(&format!("find {DIR}/recordings -name '*.end' | grep .")).await?;
+        let listed = laptop.meshctl("recordings list")?;
+        let id = listed.split_whitespace().find(|it| it.len() == 34 && it.starts_with("RE"));
+        let key = format!("--private-key {DIR}/desk/recording-store.key");
+        laptop.meshctl(&format!("recordings verify {} {key}", id.unwrap_or_default()))?;
+        go(&agent, "/settings/health").await?;
+        shows(&agent, "desk reads what the menus record").await?;
+
+        ensure!(up.stop(TIMEOUT).is_some_and(|status| status.success()), "{}", up.log_tail(20));
+        laptop.0.refused(PROCESSES).map(drop)
+    });
 }
 
 #[test]

@@ -35,19 +35,32 @@ async fn read_from_other_servers(laptop: &Laptop) -> Result<()> {
     Ok(())
 }
 
+/// Returns `up`, with what it has printed until the login link.
+async fn start_with_markdown(laptop: &Laptop) -> Result<(Process, String)> {
+    // The host has no generator.
+    expect(&laptop.0.run("make install")?, &["installed as Markdown"])?;
+    let (up, _) = laptop.up("--admin you@example.com").await?;
+    let printed = logged(up.log(), "#login=").await?;
+    let markdown = laptop.0.run(&format!("curl -fsS {MANUAL}backups/"))?;
+    expect(&markdown, &["make manual", "\n# Backups"])?;
+    Ok((up, printed))
+}
+
 #[test]
-fn it_is_read_and_searched_without_a_login() {
-    run_apart("up::manual::it_is_read_and_searched_without_a_login", async {
+fn it_is_served_without_a_login_and_searched_in_a_shell() {
+    run_apart("up::manual::it_is_served_without_a_login_and_searched_in_a_shell", async {
+        let laptop = Laptop::new()?;
+        let _up = start_with_markdown(&laptop).await?;
+        read_in_a_shell(&laptop)
+    });
+}
+
+#[test]
+fn long_it_is_read_and_searched_in_a_browser() {
+    run_apart("up::manual::long_it_is_read_and_searched_in_a_browser", async {
         let laptop = Laptop::new()?;
         let dir = tempfile::tempdir()?;
-        // The host has no generator.
-        expect(&laptop.0.run("make install")?, &["installed as Markdown"])?;
-        let (up, _) = laptop.up("--admin you@example.com").await?;
-        let printed = logged(up.log(), "#login=").await?;
-        let markdown = laptop.0.run(&format!("curl -fsS {MANUAL}backups/"))?;
-        expect(&markdown, &["make manual", "\n# Backups"])?;
-        read_in_a_shell(&laptop)?;
-
+        let (_up, printed) = start_with_markdown(&laptop).await?;
         let site = dir.path().join("manual");
         sh(&format!("{:?} {site:?}", tests::root().join("deploy/manual")))?;
         laptop.0.run(&format!("make install MANUAL={site:?}"))?;
