@@ -15,16 +15,31 @@ fn words_after<'a>(text: &'a str, key: &'a str) -> impl Iterator<Item = &'a str>
     text.split(key).skip(1).filter_map(|rest| rest.split_whitespace().next())
 }
 
+/// promtool evaluates every rule in every trial, so the other alerts would cost most of the time.
+fn without_other_alerts(rules: &str, alert: &str) -> String {
+    let mut is_kept = true;
+    let lines = rules.split_inclusive('\n').filter(|line| {
+        match line.trim().split_once(": ") {
+            Some(("- alert", name)) => is_kept = name == alert,
+            Some(("- record" | "- name", _)) => is_kept = true,
+            _ => {}
+        }
+        is_kept
+    });
+    lines.collect()
+}
+
 #[test]
 fn each_has_a_case_that_fires_and_one_that_does_not() -> Result<()> {
     let cases: BTreeMap<String, Vec<[String; 3]>> = toml::from_str(&read("tests/alerts.toml")?)?;
-    let mut trials = Vec::new();
     let rules = read("deploy/alerts.yml")?;
     for alert in words_after(&rules, "- alert: ") {
         ensure!(cases.contains_key(alert), "tests/alerts.toml lacks {alert}");
     }
-    for (name, case) in &cases {
+    let dir = tempfile::tempdir()?;
+    for (number, (name, case)) in cases.iter().enumerate() {
         let alert = name.split('/').next().unwrap_or_default();
+        let mut trials = Vec::new();
         for (column, firing) in [(1, 1), (2, 0)] {
             let series = case.iter().map(|row| json!({ "series": row[0], "values": row[column] }));
             let question = json!({
@@ -36,11 +51,14 @@ fn each_has_a_case_that_fires_and_one_that_does_not() -> Result<()> {
                 json!({ "interval": "1m", "input_series": series, "promql_expr_test": [question] }),
             );
         }
+        let file = dir.path().join(format!("{alert}.yml"));
+        std::fs::write(&file, without_other_alerts(&rules, alert))?;
+        let test = json!({ "rule_files": [file], "tests": trials });
+        std::fs::write(dir.path().join(format!("{number}.json")), test.to_string())?;
     }
-    let file = tempfile::NamedTempFile::new()?;
-    let rules = tests::root().join("deploy/alerts.yml");
-    std::fs::write(&file, json!({ "rule_files": [rules], "tests": trials }).to_string())?;
-    sh(&format!("promtool test rules {:?}", file.path())).map(drop)
+    let shipped = tests::root().join("deploy/alerts.yml");
+    sh(&format!("promtool check rules {shipped:?}"))?;
+    sh(&format!("promtool test rules {:?}/*.json", dir.path())).map(drop)
 }
 
 #[test]

@@ -37,17 +37,28 @@ fn story(outcome: &Outcome) -> String {
     rows.chain(events).collect()
 }
 
-/// The mesh must have found `sign`, and without the defence the row that begins with `fails` must fail.
+/// The mesh must have found `sign`.
+async fn holds_when_defended(name: &str, sign: &str) -> Result<()> {
+    let with = perform(short(name)?).await?;
+    println!("{name}: {}", story(&with));
+    assert!(with.holds() && story(&with).contains(&format!("fra1: sick ({sign}): leaving")));
+    Ok(())
+}
+
+/// Without the defence, the row that begins with `fails` must fail.
 fn holds_only_when_defended(name: &str, sign: &str, fails: &str) {
     run(async {
-        let with = perform(short(name)?).await?;
-        println!("{name}: {}", story(&with));
-        assert!(with.holds() && story(&with).contains(&format!("fra1: sick ({sign}): leaving")));
+        holds_when_defended(name, sign).await?;
         let without = perform(Drill { sickness: false, ..short(name)? }).await?;
         println!("{name}, undefended: {}", story(&without));
         assert!(without.rows.iter().any(|row| row.name.starts_with(fails) && !row.holds()));
         Ok(())
     });
+}
+
+#[test]
+fn drill_in_which_a_starved_pop_hands_its_calls_over() {
+    run(holds_when_defended("pop-starved", "late"));
 }
 
 #[test]

@@ -262,7 +262,12 @@ async fn a_viewer_sees_no_calls(page: &Page, mesh: &Mesh, call: &str) -> Result<
     shows(page, r"Live, updated.*Active calls\s+3\b").await
 }
 
-async fn the_control_plane_is_gone(browser: &Browser, open: &Page, mesh: &mut Mesh) -> Result<()> {
+async fn the_control_plane_is_gone(
+    browser: &Browser,
+    open: &Page,
+    mesh: &mut Mesh,
+    pages: &[[&str; 4]],
+) -> Result<()> {
     for id in 1..=3 {
         mesh.kill(&Node::Control(id))?;
     }
@@ -270,7 +275,7 @@ async fn the_control_plane_is_gone(browser: &Browser, open: &Page, mesh: &mut Me
     inspect(open, "stale-overview").await?;
     let mut console = Console::start(mesh, &[])?;
     let page = log_in(browser, &mut console).await?;
-    for [name, path, ..] in PAGES {
+    for [name, path, ..] in pages {
         let pattern = "Could not load.*control.*Try again";
         visit(&page, &format!("error-{name}"), path, pattern).await?;
     }
@@ -278,7 +283,16 @@ async fn the_control_plane_is_gone(browser: &Browser, open: &Page, mesh: &mut Me
 }
 
 #[test]
-fn every_page_shows_a_running_mesh_and_its_failure() {
+fn every_page_shows_a_running_mesh_and_the_overview_its_failure() {
+    show_a_running_mesh_and_its_failure(&PAGES[..1]);
+}
+
+#[test]
+fn long_every_page_shows_a_running_mesh_and_its_failure() {
+    show_a_running_mesh_and_its_failure(&PAGES);
+}
+
+fn show_a_running_mesh_and_its_failure(failed_pages: &[[&str; 4]]) {
     crate::run(async {
         let site = |plan: &mut Topology| plan.members.extend([("sin1".into(), "sin".into())]);
         let mut scene =
@@ -298,7 +312,7 @@ fn every_page_shows_a_running_mesh_and_its_failure() {
         a_site_is_drained_and_put_back(&page, &scene.mesh).await?;
         assert!(carriers.iter().all(|carrier| carrier.live().len() == 2), "a call has ended");
         a_viewer_sees_no_calls(&page, &scene.mesh, &call).await?;
-        the_control_plane_is_gone(&browser, &page, &mut scene.mesh).await
+        the_control_plane_is_gone(&browser, &page, &mut scene.mesh, failed_pages).await
     });
 }
 

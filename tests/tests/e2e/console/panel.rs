@@ -180,6 +180,18 @@ async fn the_last_region_stays(api: &Api) -> Result<()> {
 
 #[test]
 fn a_region_is_killed_from_the_panel_and_every_call_survives() {
+    kill_a_region_and_then(async |_| Ok(()));
+}
+
+#[test]
+fn long_calls_return_to_a_restored_region_and_the_last_region_stays() {
+    kill_a_region_and_then(async |api| {
+        calls_return(api).await?;
+        the_last_region_stays(api).await
+    });
+}
+
+fn kill_a_region_and_then(go_on: impl AsyncFn(&Api) -> Result<()>) {
     crate::run(async {
         let wan = Some(Profile::delayed(Duration::from_millis(20)));
         let topology = Topology { wan, ..Topology::three_regions(&bin_dir()?) };
@@ -192,8 +204,7 @@ fn a_region_is_killed_from_the_panel_and_every_call_survives() {
             bad_faults_change_nothing(&api).await?;
             api.wait_for("/lab", |lab| lab["calls"] == CALLS).await?;
             every_call_survives(&page, &api).await?;
-            calls_return(&api).await?;
-            the_last_region_stays(&api).await
+            go_on(&api).await
         };
         sandbox.serve(CALLS, visit).await
     });
