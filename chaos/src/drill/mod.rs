@@ -232,7 +232,7 @@ fn judge(drill: &Drill, runs: &[Run]) -> Vec<Row> {
     if drill.has_domains() {
         rows.extend(domains::judge::rows(runs, &drill.verdict));
     }
-    rows.extend(recordings::start_row(runs));
+    rows.extend(recordings::start_rows(runs));
     if drill.has_pairs() {
         rows.extend(pairs::rows(runs, &drill.verdict));
     }

@@ -1,5 +1,6 @@
 //! Checks that a call has one recording, whose only gaps are marked and explained by the fault. Pure.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use proto::recording::{Cause, Gap, Merged};
@@ -12,6 +13,7 @@ const HOLE_MS: u32 = 400;
 const MARGIN: Duration = Duration::from_secs(1);
 
 const START: &str = "recordings begin after, max";
+const AFTER_KEY: &str = "menus start recordings after a key, max";
 
 /// The POP was still connecting to the recorders.
 fn is_start(gap: &Gap) -> bool {
@@ -24,22 +26,31 @@ pub(super) fn start_delay(recording: &Merged) -> (&'static str, Duration) {
     (START, Duration::from_millis(gap.map_or(0, |gap| gap.to_ms.into())))
 }
 
-pub(super) fn start_row(runs: &[Run]) -> Option<Row> {
-    let ours = delays(runs, START).into_iter().max()?.as_millis() as f64;
-    Some(Row { name: START.into(), ours, unit: "ms", target: Some(Bound::AtMost(HOLE_MS.into())) })
+/// Returns an entry of [`Run::delays`], for a call that went on this long after the key that starts its recording.
+pub(super) fn key_delay(recording: &Merged, since_key: Duration) -> (&'static str, Duration) {
+    (AFTER_KEY, since_key.saturating_sub(Duration::from_millis(recording.length_ms.into())))
 }
 
+pub(super) fn start_rows(runs: &[Run]) -> impl Iterator<Item = Row> {
+    let limits = [(START, f64::from(HOLE_MS)), (AFTER_KEY, MARGIN.as_millis() as f64)];
+    limits.into_iter().filter_map(|(name, limit)| {
+        let ours = delays(runs, name).into_iter().max()?.as_millis() as f64;
+        Some(Row { name: name.into(), ours, unit: "ms", target: Some(Bound::AtMost(limit)) })
+    })
+}
+
+/// `talked` reaches from the part of the call that must be recorded to the part that may be.
 /// `outage` is how long the caller heard nothing, if the POP was lost. Otherwise the recording must be whole.
 pub(super) fn check(
     recordings: &[Merged],
-    talked: Duration,
+    talked: RangeInclusive<Duration>,
     outage: Option<Duration>,
 ) -> Result<(), String> {
     let [recording] = recordings else {
         return Err(format!("{} recordings", recordings.len()));
     };
     let length = Duration::from_millis(recording.length_ms.into());
-    if !recording.has_end || length.abs_diff(talked) > MARGIN {
+    if !recording.has_end || length + MARGIN < *talked.start() || length > *talked.end() + MARGIN {
         return Err(format!("a recording of {length:?} for a call of {talked:?}"));
     }
     // Only what the caller says is never interrupted.

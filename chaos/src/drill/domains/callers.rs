@@ -37,8 +37,8 @@ pub(super) struct Caller {
     pub(super) site: Site,
     /// Where it is when the fault comes.
     pub(super) stage: Stage,
-    /// When it chose the queue, which starts the recording.
-    pub(super) queued_at: Option<Instant>,
+    /// From the key that chose the queue, which starts the recording, until it heard the queue or the agent.
+    pub(super) queued: Option<Range<Instant>>,
     tone: TonePhone,
     call: u64,
 }
@@ -66,8 +66,11 @@ impl Caller {
 
     async fn choose_queue(&mut self, endpoint: &Agent, next: Stage) -> Result<()> {
         endpoint.press(self.call, "1");
-        self.queued_at = Some(endpoint::now());
-        self.reach(next).await
+        let key = endpoint::now();
+        let reached = self.reach(next).await;
+        let heard = self.heard(next, &(key..endpoint::now()));
+        self.queued = Some(key..heard.first().copied().unwrap_or(key));
+        reached
     }
 }
 
@@ -103,7 +106,7 @@ impl Callers {
                     number: numbered(CALLING, position, FIRST_NUMBER + u32::from(index)),
                     site: site.clone(),
                     stage,
-                    queued_at: None,
+                    queued: None,
                     tone: TonePhone::new(FIRST_CALLER_HZ + index % 20 * 100),
                     call: 0,
                 }

@@ -251,7 +251,9 @@ impl Centre<'_> {
                 }
             }
             starts.extend(own.iter().map(recordings::start_delay));
-            let length = *ended - caller.queued_at.unwrap_or(*ended);
+            let queued = caller.queued.clone().unwrap_or(*ended..*ended);
+            let length = *ended - queued.end..=*ended - queued.start;
+            starts.extend(own.iter().map(|it| recordings::key_delay(it, *length.end())));
             let outage = outage.filter(|_| caller.stage != Stage::Menu);
             let checked = recordings::check(&own, length, outage);
             found.extend(checked.err().map(|why| format!("{}: {why}", caller.number)));

@@ -53,7 +53,10 @@ impl Evidence<'_> {
                 STEPS,
                 requests.iter().any(is_repeated).then(|| format!("the program got {requested:?}")),
             ),
-            (RECORDING, recordings::check(&self.recordings, self.talked, self.outage).err()),
+            (
+                RECORDING,
+                recordings::check(&self.recordings, self.talked..=self.talked, self.outage).err(),
+            ),
         ];
         let from = script.calling_number();
         checks
