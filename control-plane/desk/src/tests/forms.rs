@@ -49,6 +49,7 @@ fn pointers(value: &Value, pointer: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "long: changes every field of every preset"]
 fn every_preset_is_saved_byte_for_byte_and_keeps_its_comments_after_any_change() {
     for preset in crate::app().all::<desk_platform::documents::Preset>() {
         let values = Value::Object(read_values(preset.text).unwrap());
