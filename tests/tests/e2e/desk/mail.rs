@@ -271,7 +271,27 @@ async fn see_users_without_mail(desk: &Desk, api: &Api, page: &Page) -> Result<(
 }
 
 #[test]
-fn an_attachment_of_25_mb_arrives_intact_in_both_directions() {
+fn an_attachment_arrives_intact_in_both_directions() {
+    exchange_an_attachment(1_000_000, async |_, _| Ok(()));
+}
+
+#[test]
+fn long_an_attachment_of_25_mb_arrives_intact_and_a_larger_mail_is_named() {
+    exchange_an_attachment(25_000_000, async |mail, api| {
+        let lines = format!("{}\n", STANDARD.encode([0; 57])).repeat(560_000);
+        mail.send(&(PDF_HEAD.to_owned() + &lines)).await?;
+        wait_for_counts(api, 2).await?;
+        let large = api.get(&newest(api).await?).await?;
+        let problem = large["messages"][0]["problem"].to_string();
+        ensure!(problem.contains("larger than 40 MiB"), "{large}");
+        Ok(())
+    });
+}
+
+const PDF_HEAD: &str =
+    "From: a@example.org\nContent-Type: application/pdf\nContent-Transfer-Encoding: base64\n\n";
+
+fn exchange_an_attachment(bytes: u32, go_on: impl AsyncFn(&MailServer, &Api) -> Result<()>) {
     run(async {
         let dir = tempfile::tempdir()?;
         let (desk, mail, api) = start(dir.path(), "", "").await?;
@@ -282,9 +302,8 @@ fn an_attachment_of_25_mb_arrives_intact_in_both_directions() {
             api.token,
             desk.url()
         );
-        sh("head -c 25000000 /dev/urandom >sent")?;
-        let head = "From: a@example.org\nContent-Type: application/pdf\nContent-Transfer-Encoding: base64\n\n";
-        mail.send(&(head.to_owned() + &sh("base64 sent")?)).await?;
+        sh(&format!("head -c {bytes} /dev/urandom >sent"))?;
+        mail.send(&(PDF_HEAD.to_owned() + &sh("base64 sent")?)).await?;
         wait_for_counts(&api, 1).await?;
         let path = newest(&api).await?;
         let id = api.get(&path).await?["messages"][0]["id"].take();
@@ -300,16 +319,7 @@ fn an_attachment_of_25_mb_arrives_intact_in_both_directions() {
         std::fs::write(dir.path().join("back.eml"), mail.wait_for("back.pdf").await?)?;
         let read = "import email, sys; sys.stdout.buffer.write(email.message_from_binary_file(sys.stdin.buffer).get_payload(1).get_payload(decode=True))";
         sh(&format!("python3 -c '{read}' <back.eml | cmp - sent"))?;
-
-        mail.send(&(head.to_owned() + &format!("{}\n", STANDARD.encode([0; 57])).repeat(560_000)))
-            .await?;
-        wait_for_counts(&api, 2).await?;
-        let large = api.get(&newest(&api).await?).await?;
-        ensure!(
-            large["messages"][0]["problem"].to_string().contains("larger than 40 MiB"),
-            "{large}"
-        );
-        Ok(())
+        go_on(&mail, &api).await
     });
 }
 
