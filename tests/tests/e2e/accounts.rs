@@ -1,6 +1,7 @@
 //! What an operator is told of calls: records, log lines, lists, previews, and drains that stall.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -247,4 +248,49 @@ fn calls_are_listed_page_after_page() {
 #[test]
 fn more_calls_than_one_answer_holds_are_listed() {
     run(are_listed(3_200));
+}
+
+#[test]
+fn an_export_says_when_it_has_only_the_copies_of_a_lost_pop() {
+    run(async {
+        let mut scene = Scene::start().await?;
+        let caller = Agent::start(Config::new((scene.carrier("fra1")?, SIP_PORT).into()))?;
+        let (_, record) = dial(&scene, &caller, FRA, "+33123456789").await?;
+        let call = record["call_id"].as_str().context("no call_id")?;
+        let data = scene.mesh.dir().join("data");
+        let is_copied =
+            async || Ok(["iad1", "sin1"].into_iter().find(|pop| has_copies(&data.join(pop))));
+        eventually("the record is copied", TIMEOUT, is_copied).await?;
+        put(&scene, "trunks set carrier-fra1 pops+=iad1").await?;
+
+        scene.mesh.kill(&Node::pop("fra1"))?;
+        expect_output(&scene, "calls export", "the CDRs of fra1 are missing").await?;
+        let remove = async || Ok(scene.mesh.meshctl_line("hosts remove fra1").await.ok());
+        eventually("fra1 is removed", TIMEOUT, remove).await?;
+        let disk = data.join("fra1").display().to_string();
+        for (options, note, is_warned) in [
+            (["--until", "2999-01-01"], "the period is not over", true),
+            (["--with", disk.as_str()], "exported 1 call", false),
+        ] {
+            let export = async || {
+                let words = [["calls", "export"], options].concat();
+                let output = scene.mesh.meshctl_command(&words).output().await?;
+                Ok(output.status.success().then_some(output))
+            };
+            let output = eventually("the other POPs answer", TIMEOUT, export).await?;
+            let notes = String::from_utf8(output.stderr)?;
+            assert!(String::from_utf8(output.stdout)?.contains(call), "{notes}");
+            assert!(notes.contains(note), "{notes}");
+            assert_eq!(notes.contains("fra1 has left the mesh"), is_warned, "{notes}");
+        }
+
+        scene.mesh.kill(&Node::pop("iad1"))?;
+        scene.mesh.kill(&Node::pop("sin1"))?;
+        expect_output(&scene, "calls export --allow-incomplete", "no POP answers").await
+    });
+}
+
+fn has_copies(data_dir: &Path) -> bool {
+    let files = std::fs::read_dir(data_dir.join("copies/fra1")).into_iter().flatten().flatten();
+    files.filter_map(|file| file.metadata().ok()).any(|file| file.len() > 0)
 }

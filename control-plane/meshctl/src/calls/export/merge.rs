@@ -1,6 +1,6 @@
 //! Keeps the best record of each call. The records wait in a temporary file, so that millions fit.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
 use std::ops::Range;
@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result};
 use jiff::Timestamp;
 use pop_core::billing::line::{self, Candidate};
 use proto::id::CallId;
+use serde::Deserialize;
 
 const OUTPUT_BYTES: usize = 1 << 16;
 const NO_ROOM: &str =
@@ -23,8 +24,15 @@ struct Best {
     length: usize,
 }
 
+#[derive(Deserialize)]
+struct Origin {
+    pop: String,
+}
+
 pub(super) struct Merge {
     calls: HashMap<CallId, Best>,
+    /// The POPs that have written the records.
+    pub(super) pops: BTreeSet<String>,
     file: BufWriter<File>,
     bytes: u64,
 }
@@ -39,7 +47,7 @@ pub(super) struct Totals {
 impl Merge {
     pub(super) fn new() -> Result<Self> {
         let file = BufWriter::new(tempfile::tempfile().context(NO_ROOM)?);
-        Ok(Self { calls: HashMap::new(), file, bytes: 0 })
+        Ok(Self { calls: HashMap::new(), pops: BTreeSet::new(), file, bytes: 0 })
     }
 
     pub(super) fn has(&self, call: CallId) -> bool {
@@ -52,6 +60,7 @@ impl Merge {
         if !record.is_billable {
             return Ok(true);
         }
+        self.pops.extend(serde_json::from_str(text).ok().map(|origin: Origin| origin.pop));
         let mut started = record.started;
         if let Some(best) = self.calls.get_mut(&record.call) {
             started = started.min(best.started);

@@ -36,7 +36,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 #[command(after_help = "The output is JSON Lines, oldest call first.\n\nExamples:\n  \
     meshctl calls export --since 2027-01-01 --until 2027-02-01 > january.jsonl\n  \
     meshctl calls export --since 1h | jq -r '[.call_id, .talk_seconds, .price.amount] | @csv'\n  \
-    meshctl calls export --since 2027-01-01 --with fra1-data --with bucket/\n  \
+    meshctl calls export --since 2027-01-01 --allow-incomplete --with fra1-data\n  \
     zcat cdr.jsonl.*.gz | meshctl calls export --offline --with -")]
 pub(crate) struct Export {
     /// Only calls that began at or after this: a UTC date, a time such as 2027-01-31T14:00+01:00, or a
@@ -92,16 +92,19 @@ impl Export {
         if !gaps.is_empty() && !self.allow_incomplete {
             bail!(
                 "nothing was exported, because calls may be missing or too short: fix this, or add \
-                 --allow-incomplete to use the copies at the other POPs"
+                 --allow-incomplete to export the records that can be read"
             );
         }
         Ok(())
     }
 }
 
-fn report(totals: Totals) {
+fn report(totals: Totals, period: &Range<Timestamp>) {
     let Totals { calls, estimated, running } = totals;
     note(&format!("exported {}, {estimated} with an estimated end", counted(calls, "call")));
+    if period.end > Timestamp::now() {
+        note(&format!("the period is not over: export it again after {}", period.end));
+    }
     if running > 0 {
         let running = counted(running, "call");
         note(&format!("left out {running} in progress: export the period again later"));
@@ -112,7 +115,8 @@ pub(crate) fn from_files(export: &Export, printer: &Printer) -> Result<()> {
     let period = export.period()?;
     let (merge, gaps) = export.read_files()?;
     export.check_gaps(&gaps)?;
-    merge.write(&period, |_| false, |bytes| printer.raw(bytes)).map(report)
+    report(merge.write(&period, |_| false, |bytes| printer.raw(bytes))?, &period);
+    Ok(())
 }
 
 pub(super) async fn from_pops(export: &Export, mesh: &Mesh, printer: &Printer) -> Result<()> {
@@ -126,12 +130,16 @@ pub(super) async fn from_pops(export: &Export, mesh: &Mesh, printer: &Printer) -
         until_ms: unix_ms(period.end.saturating_add(MARGIN)?),
         ..CdrsQuestion::default()
     };
+    let mut known = merge.pops.clone();
+    known.extend(pops.iter().map(|(pop, _)| pop.clone()));
     let merge = RefCell::new(merge);
     let mut running = BTreeSet::new();
+    let mut has_source = !export.with.is_empty();
     let read = async |pop: &str| read_pop(mesh, pop, about.clone(), &merge).await;
     for (pop, outcome) in survey::each(&pops, read).await {
         match outcome {
             Ok(page) => {
+                has_source = true;
                 running.extend(page.running.iter().filter_map(|call| CallId::parse(call)));
                 gaps.extend(page.unread.iter().map(|why| format!("{pop} cannot read {why}")));
             }
@@ -139,14 +147,21 @@ pub(super) async fn from_pops(export: &Export, mesh: &Mesh, printer: &Printer) -
             Err(error) => gaps.push(format!("the CDRs of {pop} are missing: {error:#}")),
         }
     }
+    ensure!(has_source || gaps.is_empty(), "no POP answers: {}", gaps.join("; "));
     export.check_gaps(&gaps)?;
     let is_running = |best: &Candidate| {
         best.rank.is_estimated() && (running.contains(&best.call) || best.ended > recently)
     };
     let merge = merge.into_inner();
+    for pop in merge.pops.difference(&known) {
+        note(&format!(
+            "{pop} has left the mesh, so calls that it could not copy to another POP are missing: add \
+             its data_dir or a sink's files with --with"
+        ));
+    }
     let unrecorded = running.iter().filter(|call| !merge.has(**call)).count();
     let totals = merge.write(&period, is_running, |bytes| printer.raw(bytes))?;
-    report(Totals { running: totals.running + unrecorded, ..totals });
+    report(Totals { running: totals.running + unrecorded, ..totals }, &period);
     Ok(())
 }
 
