@@ -303,8 +303,8 @@ impl Db {
 
     /// Commits, and then tells the pages and tasks that the transaction concerns.
     pub async fn commit(self) -> Result<()> {
-        let committed = Box::pin(within(QUERY_TIMEOUT, self.connection.commit())).await;
-        self.refusals.observe(committed)?;
+        let commit: BoxFuture<'_, _> = Box::pin(within(QUERY_TIMEOUT, self.connection.commit()));
+        self.refusals.observe(commit.await)?;
         self.after_commit.into_iter().for_each(|action| action());
         self.changed.into_iter().for_each(|change| self.changes.announce(change));
         Ok(())

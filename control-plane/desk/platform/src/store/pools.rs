@@ -6,6 +6,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use sqlx::PgPool;
 
@@ -195,9 +196,10 @@ impl Store {
         let pools = self.pools();
         let refusals = pools.refusals.clone();
         let pool = pool(pools);
-        let connection = Box::pin(within(QUERY_TIMEOUT, pool.acquire(begin))).await;
+        // Without `dyn`, the compiler would prove sqlx's futures to be `Send` anew for each caller's caller.
+        let connection: BoxFuture<'_, _> = Box::pin(within(QUERY_TIMEOUT, pool.acquire(begin)));
         Ok(Db {
-            connection: refusals.observe(connection)?,
+            connection: refusals.observe(connection.await)?,
             refusals,
             changes: self.changes.clone(),
             signing_key: self.signing_key.clone(),
