@@ -4,7 +4,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// Polls every 20 ms until `done` returns a value. A timeout error names `what`.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+
+/// Polls until `done` returns a value. A timeout error names `what`.
+///
+/// A slow attempt is followed by a longer pause, so that polling leaves the CPU to what it waits for.
 pub async fn eventually<T>(
     what: &str,
     timeout: Duration,
@@ -12,12 +17,13 @@ pub async fn eventually<T>(
 ) -> Result<T> {
     let deadline = Instant::now() + timeout;
     loop {
+        let began = Instant::now();
         if let Some(found) = done().await? {
             return Ok(found);
         }
         if Instant::now() >= deadline {
             bail!("{what}: not within {timeout:?}");
         }
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        tokio::time::sleep((began.elapsed() * 5).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }

@@ -11,6 +11,10 @@ bin=$(find /usr/lib/postgresql -maxdepth 2 -name bin 2>/dev/null | sort -V | tai
 [ "$(id -u)" != 0 ] || exec setpriv --reuid=nobody --regid=nogroup --clear-groups \
   env -C / TMPDIR=/tmp bash -c "$(cat "$0")" postgres "$@"
 
+# A new database has a thousand files, which are copied three times as fast in memory.
+if [ "${FSYNC:-}" = off ] && [ "$(df --output=avail -BG /dev/shm | tail -n 1 | tr -dc 0-9)" -ge 8 ]; then
+  export TMPDIR=/dev/shm
+fi
 dir=$(mktemp -d)
 stop() {
   if [ -n "${server:-}" ]; then

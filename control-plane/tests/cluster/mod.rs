@@ -85,7 +85,7 @@ pub(crate) async fn eventually<T>(what: &str, found: impl AsyncFn() -> Option<T>
             return found;
         }
         assert!(began.elapsed() < WAIT_TIMEOUT, "not within {WAIT_TIMEOUT:?}: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        tokio::time::sleep(Duration::from_millis(20) + began.elapsed() / 20).await;
     }
 }
 

@@ -9,15 +9,19 @@ use super::{BrowserOptions, Engine};
 use crate::peers::check_installed;
 use crate::process::{Process, start_in};
 
-/// The address bar's pop-ups are pages, which even a headless Chromium loads at a cost of 1.7 s of CPU.
+/// Some of these only save CPU time: the services run in the browser's own process, and it starts without
+/// a window, a spare renderer and those parts of its toolbar that are pages.
 const CHROMIUM_FLAGS: &str = "--headless --remote-debugging-port=0 --no-first-run --disable-gpu \
     --disable-dev-shm-usage --disable-background-networking --disable-component-update \
     --disable-sync --disable-extensions --disable-breakpad --no-pings --no-proxy-server \
     --password-store=basic --mute-audio --window-size=900,700 \
     --autoplay-policy=no-user-gesture-required --use-fake-ui-for-media-stream \
     --use-fake-device-for-media-stream --allow-loopback-in-peer-connection \
-    --disable-features=WebRtcHideLocalIpsWithMdns,AudioServiceSandbox,MediaRouter,OptimizationHints,\
-    WebUIOmniboxPopup,WebUIOmniboxAimPopup";
+    --no-startup-window --in-process-gpu --disable-software-rasterizer \
+    --enable-features=NetworkServiceInProcess2 \
+    --disable-features=WebRtcHideLocalIpsWithMdns,AudioServiceOutOfProcess,MediaRouter,\
+    OptimizationHints,Translate,AutofillServerCommunication,SegmentationPlatform,\
+    SpareRendererForSitePerProcess,InitialWebUI,WebUIReloadButton,WebUIOmniboxPopup,WebUIOmniboxAimPopup";
 /// Some of Chromium's requests to its vendor have no switch.
 const CHROMIUM_RESOLVER: &str = "--host-resolver-rules=MAP *.google.com ~NOTFOUND, \
     MAP *.googleapis.com ~NOTFOUND, MAP *.gstatic.com ~NOTFOUND, MAP *.gvt1.com ~NOTFOUND";
@@ -69,7 +73,6 @@ fn chromium_args(options: &BrowserOptions<'_>, profile: &Path) -> Result<Vec<Str
     }
     let hashes: Result<Vec<_>> = options.certificates.iter().map(|path| key_hash(path)).collect();
     args.push(format!("--ignore-certificate-errors-spki-list={}", hashes?.join(",")));
-    args.push("about:blank".to_owned());
     Ok(args)
 }
 

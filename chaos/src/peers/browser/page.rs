@@ -11,7 +11,8 @@ use super::Engine;
 use super::remote::{Remote, text_at};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Clone)]
 pub struct Page {
@@ -117,11 +118,11 @@ impl Page {
 
 /// Repeats `attempt` until it succeeds, and returns its last error after a timeout.
 pub(super) async fn poll<T>(attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
-    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
+    let began = tokio::time::Instant::now();
     loop {
         match attempt().await {
-            Err(_) if tokio::time::Instant::now() < deadline => {
-                tokio::time::sleep(POLL_INTERVAL).await;
+            Err(_) if began.elapsed() < WAIT_TIMEOUT => {
+                tokio::time::sleep((began.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX)).await;
             }
             result => return result.with_context(|| format!("waited {WAIT_TIMEOUT:?}")),
         }

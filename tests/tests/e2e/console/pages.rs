@@ -59,11 +59,14 @@ pub(crate) async fn inspect(page: &Page, name: &str) -> Result<()> {
     let mut violations = Vec::<String>::new();
     for theme in THEMES {
         console::set_theme(page, theme).await?;
-        // Only colours differ between the themes.
-        let rules =
-            if theme == "dark" { "runOnly: ['color-contrast', 'link-in-text-block']" } else { "" };
+        let rules = match theme {
+            // Only colours differ between the themes.
+            "dark" => "runOnly: ['color-contrast', 'link-in-text-block']",
+            // This rule is slow, and its findings are never serious.
+            _ => "rules: {region: {enabled: false}}",
+        };
         let found = format!(
-            "(await axe.run({{resultTypes: ['violations'], {rules}}})).violations
+            "(await axe.run({{resultTypes: ['violations'], selectors: false, {rules}}})).violations
                 .filter((rule) => ['serious', 'critical'].includes(rule.impact))
                 .flatMap((rule) => rule.nodes.map((node) =>
                     `{theme}: ${{rule.id}}: ${{node.html}}: ${{node.failureSummary}}`))"
