@@ -85,7 +85,9 @@ test("a form's error names its fields by their labels", () => {
 });
 
 test("a long line with many separators is translated quickly", () => {
-  const began = performance.now();
+  // CPU time, because this runs beside the build.
+  const before = process.cpuUsage();
   chinese("a b: it is empty, ".repeat(110));
-  assert.ok(performance.now() - began < 2000);
+  const milliseconds = process.cpuUsage(before).user / 1000;
+  assert.ok(milliseconds < 2000, `${milliseconds} ms`);
 });

@@ -44,6 +44,9 @@ export function createTranslator(catalogue: Record<string, string>, language: st
   const lookUp = (text: string) => (Object.hasOwn(catalogue, text) ? catalogue[text] : undefined);
 
   function translateLine(line: string, labelOf: Labeller) {
+    const candidates = templates.filter(({ literals }) =>
+      literals.every((it) => line.includes(it)),
+    );
     const readings = new Map<string, Reading>();
     const nameOf = (path: string) =>
       labelOf(path, true) ?? lookUp(path.split(".").at(-1) ?? "") ?? path;
@@ -90,7 +93,7 @@ export function createTranslator(catalogue: Record<string, string>, language: st
       best = { text, score: 0 };
       if (!text.includes(" ") || readings.size >= READINGS_MAX) return best;
       readings.set(text, best);
-      const whole = templates.flatMap((template) => apply(template, text));
+      const whole = candidates.flatMap((template) => apply(template, text));
       const joined = [...text.matchAll(SEPARATOR)].flatMap((mark) => split(text, mark));
       for (const reading of [...joined, ...whole]) if (reading.score > best.score) best = reading;
       readings.set(text, best);
