@@ -11,7 +11,7 @@ use chaos::screen::Screen;
 use serde_json::json;
 use tests::console::{self, click, shows};
 use tests::desk::widget::{open_widget, widget_shows, write};
-use tests::desk::{HOTLINE, TIMEOUT, init, start_mesh};
+use tests::desk::{HOTLINE, TIMEOUT, init, start_small_mesh};
 use tests::peers::sipp::Sipp;
 use tests::scene::{IAD, Scene};
 
@@ -60,7 +60,7 @@ async fn sipp_calls_another_region_and_both_pops_write_a_cdr() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_agent_answers_a_chat_in_chromium() -> Result<()> {
-    let scene = start_mesh(&["fra1"]).await?;
+    let scene = start_small_mesh(1).await?;
     let mut desk = init(&scene.mesh).await?;
     // An offer must not expire while a slow browser shows it.
     desk.edit("centre.toml", |text| text + "ring_s = 600\n")?;

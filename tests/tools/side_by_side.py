@@ -49,7 +49,7 @@ SHARDS = {"desk lib": 5, "pop_core lib": 4}
 CONFORMANCE = "conformance::"
 LISTS = ["alone.txt", "long.txt", "timing-sensitive.txt", "slow.txt", "in-pairs.txt"]
 # These wait only for conditions, so at low priority they use the time that the tests of alone.txt leave.
-BESIDE_ALONE = ("desk lib integration", "promises scripts::desks_postgres")
+BESIDE_ALONE = ("desk lib integration", "promises scripts::desks_postgres", "e2e alerts::")
 # Where the kernel schedules by session, only the session's own priority counts against other sessions.
 AT_LOW_PRIORITY = ["nice", "-n10", "sh", "-c", '(echo 10 >/proc/self/autogroup) 2>/dev/null; exec "$@"', "sh"]
 # More failures than these in one run are not the machine's doing.

@@ -107,6 +107,15 @@ pub async fn start_mesh(nodes: &[&str]) -> Result<Scene> {
     start_mesh_with(nodes, |plan| plan.control.truncate(1)).await
 }
 
+/// Starts only the first `pops` of fra1, iad1 and sin1, because idle ones cost CPU time too. Programs run at fra1.
+pub async fn start_small_mesh(pops: usize) -> Result<Scene> {
+    start_mesh_with(&["fra1"], |plan| {
+        plan.control.truncate(1);
+        plan.pops.truncate(pops);
+    })
+    .await
+}
+
 pub async fn start_mesh_with(nodes: &[&str], change: impl FnOnce(&mut Topology)) -> Result<Scene> {
     let plan = |plan: &mut Topology| {
         change(plan);

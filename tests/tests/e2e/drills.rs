@@ -490,9 +490,10 @@ fn a_cpu_limit_slows_a_drill_whose_times_are_then_only_reported() {
     });
 }
 
+/// In a shorter `two_way_for`, one late burst would be more than 5 % of the packets.
 const UNREACHABLE_TIMES: &str = "title = 'A drain'
 about = 'No gap is this short.'
 mesh = { rtt = '20ms', region = [{ name = 'eu', pops = ['fra1', 'fra2'] }] }
 load = { calls = 2, per_second = 10, flows = ['fra1 > fra2'] }
 fault = [{ at = '0s', do = 'drain', what = 'pop fra1' }]
-verdict = { preserved = '100 %', gap = { max = '1ms' }, two_way_for = '1s' }";
+verdict = { preserved = '100 %', gap = { max = '1ms' }, two_way_for = '6s' }";

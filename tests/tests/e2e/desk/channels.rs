@@ -10,7 +10,9 @@ use serde_json::{Value, json};
 use tests::console::{go, has_loaded, shows};
 use tests::desk::mail::MailServer;
 use tests::desk::sms::Kannel;
-use tests::desk::{Api, CUSTOMER, Callers, HOTLINE, init, serve_http, start_mesh, write_in_chat};
+use tests::desk::{
+    Api, CUSTOMER, Callers, HOTLINE, init, serve_http, start_small_mesh, write_in_chat,
+};
 
 use super::page::{click, fill, open, open_row};
 use crate::console::pages::inspect;
@@ -30,7 +32,7 @@ Content-Transfer-Encoding: quoted-printable
 #[test]
 fn one_person_calls_texts_chats_and_mails_and_gets_answers_from_one_timeline() {
     run(async {
-        let scene = start_mesh(&["fra1"]).await?;
+        let scene = start_small_mesh(1).await?;
         let mut desk = init(&scene.mesh).await?;
         desk.edit("desk.toml", |text| {
             text + "[engines.translation]\ncommand = ['apertium', '-u', '{from3}-{to3}']\n"

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use chaos::demo::Console;
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use tests::console::{go, has_loaded, shows};
-use tests::desk::{CUSTOMER, Callers, HOTLINE, init, start_mesh};
+use tests::desk::{CUSTOMER, Callers, HOTLINE, init, start_small_mesh};
 
 use super::page::open;
 use crate::console::pages::{inspect, visit};
@@ -13,7 +13,7 @@ use crate::run;
 #[test]
 fn the_console_names_a_stopped_desk_and_a_queue_without_agents_and_groups_the_agents_legs() {
     run(async {
-        let scene = start_mesh(&["fra1"]).await?;
+        let scene = start_small_mesh(2).await?;
         let mesh = &scene.mesh;
         let mut desk = init(mesh).await?;
         desk.edit("centre.toml", |text| text.replace("wrap_s = 60", "wrap_s = 60\ntarget_s = 1"))?;

@@ -8,7 +8,7 @@ use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use chaos::wait::eventually;
 use serde_json::json;
 use tests::console::{go, shows};
-use tests::desk::{Api, HOTLINE, TIMEOUT, start_mesh};
+use tests::desk::{Api, HOTLINE, TIMEOUT, start_small_mesh};
 
 use super::page::{allow_dialling, await_status, click, enter_number, open};
 use crate::console::pages::inspect;
@@ -72,7 +72,7 @@ async fn transfer_in_spite_of_a_warning(page: &Page) -> Result<()> {
 #[test]
 fn an_agent_reaches_911_is_warned_of_a_listed_number_and_learns_why_a_transfer_failed() {
     run(async {
-        let scene = start_mesh(&["fra1"]).await?;
+        let scene = start_small_mesh(2).await?;
         let mesh = &scene.mesh;
         let mut desk = init_in_the_us(mesh).await?;
         mesh.meshctl_line("tenants set acme --destinations +1").await?;

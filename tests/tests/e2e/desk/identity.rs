@@ -10,7 +10,7 @@ use chaos::peers::postgres::Postgres;
 use serde_json::{Value, json};
 use tests::console::{go, shows};
 use tests::desk::mail::MailServer;
-use tests::desk::{Api, CHAT_SECRET, init, init_alone, start_mesh, write_in_chat};
+use tests::desk::{Api, CHAT_SECRET, init, init_alone, start_small_mesh, write_in_chat};
 
 use super::page::{click, fill, open};
 use crate::console::pages::inspect;
@@ -50,7 +50,7 @@ async fn create_ana(api: &Api) -> Result<String> {
 #[test]
 fn an_agent_replies_to_all_merges_a_match_and_erases_a_person() {
     run(async {
-        let scene = start_mesh(&["fra1"]).await?;
+        let scene = start_small_mesh(1).await?;
         let mut desk = init(&scene.mesh).await?;
         desk.connect(&scene.mesh, tests::desk::HOTLINE).await?;
         let mail = MailServer::start(&mut desk).await?;

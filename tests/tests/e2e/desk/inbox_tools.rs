@@ -5,7 +5,7 @@ use chaos::lab::desk::Desk;
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use serde_json::{Value, json};
 use tests::console::{go, shows};
-use tests::desk::{Api, CHAT_SECRET, HOTLINE, init, start_mesh, write_in_chat};
+use tests::desk::{Api, CHAT_SECRET, HOTLINE, init, start_small_mesh, write_in_chat};
 use tokio::net::TcpListener;
 
 use super::page::{click, fill, open, open_row};
@@ -32,7 +32,7 @@ const STOP_POLLS: &str = "[globalThis.startTimer = setTimeout.bind(globalThis),
 #[test]
 fn an_agent_uses_views_bulk_actions_macros_cases_and_keys() {
     run(async {
-        let scene = start_mesh(&["fra1"]).await?;
+        let scene = start_small_mesh(1).await?;
         let mut desk = init(&scene.mesh).await?;
         desk.connect(&scene.mesh, HOTLINE).await?;
         let manual = |text| format!("assignment = 'manual'\nkeep_owner = true\n{text}");

@@ -12,7 +12,7 @@ use serde_json::json;
 use tests::console::{go, has_loaded, shows};
 use tests::desk::mail::MailServer;
 use tests::desk::{
-    Api, CHAT_SECRET, CUSTOMER, Callers, HOTLINE, TIMEOUT, init, serve_http, start_mesh,
+    Api, CHAT_SECRET, CUSTOMER, Callers, HOTLINE, TIMEOUT, init, serve_http, start_small_mesh,
     write_in_chat,
 };
 
@@ -26,7 +26,7 @@ const CHAT_MODEL: &str = "127.0.0.1:18641";
 #[test]
 fn three_chats_and_an_e_mail_are_no_call_and_no_work_in_other_queues() {
     run(async {
-        let scene = start_mesh(&["fra1"]).await?;
+        let scene = start_small_mesh(2).await?;
         let mesh = &scene.mesh;
         let mut desk = init(mesh).await?;
         desk.edit("centre.toml", |text| text + "[queues.sales]\n")?;

@@ -11,7 +11,7 @@ use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use serde_json::{Value, json};
 use tests::console::{go, has_loaded, shows};
-use tests::desk::{Api, Callers, HOTLINE, TIMEOUT, init, start_mesh};
+use tests::desk::{Api, Callers, HOTLINE, TIMEOUT, init, start_small_mesh};
 
 use super::callbacks::{ask_for_callback, connect_with_callbacks};
 use super::page::{click, open, submit};
@@ -29,7 +29,7 @@ const EXPERT_HZ: u16 = 1_700;
 #[test]
 fn a_callback_keeps_its_place_and_is_consulted_supervised_and_handed_over() {
     run(async {
-        let scene = start_mesh(&["fra1"]).await?;
+        let scene = start_small_mesh(2).await?;
         let mesh = &scene.mesh;
         let mut desk = init(mesh).await?;
         connect_with_callbacks(mesh, &desk).await?;

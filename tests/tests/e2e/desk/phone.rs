@@ -9,7 +9,7 @@ use chaos::wait::eventually;
 use pop_media::codec::Codec;
 use serde_json::{Value, json};
 use tests::console::{self, go, shows};
-use tests::desk::{Api, HOTLINE, TIMEOUT, init, start_mesh};
+use tests::desk::{Api, HOTLINE, TIMEOUT, init, start_small_mesh};
 use tests::scene::Scene;
 
 use super::page::{await_status, choose_in_user_menu, click, enter_number, fill};
@@ -36,7 +36,7 @@ struct Centre {
 impl Centre {
     /// Every wrap-up expires after two seconds.
     async fn start(engine: Engine) -> Result<Self> {
-        let scene = start_mesh(&["fra1"]).await?;
+        let scene = start_small_mesh(2).await?;
         let mesh = &scene.mesh;
         let mut desk = init(mesh).await?;
         desk.edit("centre.toml", |text| text.replace("wrap_s = 60", "wrap_s = 2"))?;

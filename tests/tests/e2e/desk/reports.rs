@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use chaos::endpoint::centre::{Client, Item};
 use chaos::endpoint::{Agent, Dial};
+use chaos::lab::Mesh;
 use chaos::lab::browsers::Tenant;
 use chaos::lab::desk::Desk;
-use chaos::lab::{Mesh, Topology};
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use chaos::wait::eventually;
 use pop_media::codec::Codec;
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tests::console::{go, has_loaded, shows};
 use tests::desk::mail::MailServer;
 use tests::desk::{
-    Api, CHAT_SECRET, CUSTOMER, Callers, HOTLINE, TIMEOUT, init, start_mesh_with, write_in_chat,
+    Api, CHAT_SECRET, CUSTOMER, Callers, HOTLINE, TIMEOUT, init, start_small_mesh, write_in_chat,
 };
 use tests::scene::Scene;
 
@@ -385,11 +385,7 @@ async fn decline_an_offer(page: &Page, mesh: &Mesh, phones: &Agent, api: &Api) -
 #[test]
 fn every_contact_of_a_scripted_day_is_in_one_row_and_the_total_is_that_of_the_cdrs() {
     run(async {
-        let one_site = |plan: &mut Topology| {
-            plan.control.truncate(1);
-            plan.pops.truncate(1);
-        };
-        let scene = start_mesh_with(&["fra1"], one_site).await?;
+        let scene = start_small_mesh(1).await?;
         let mesh = &scene.mesh;
         let callers = list_callers();
         let (desk, mail) = set_up(mesh, &callers).await?;

@@ -5,7 +5,7 @@ use chaos::peers::browser::{BrowserOptions, Engine};
 use chaos::wait::eventually;
 use serde_json::json;
 use tests::console::{go, has_loaded, shows};
-use tests::desk::{Api, CUSTOMER, Callers, HOTLINE, TIMEOUT, init, start_mesh};
+use tests::desk::{Api, CUSTOMER, Callers, HOTLINE, TIMEOUT, init, start_small_mesh};
 
 use super::page::{click, open};
 use crate::console::pages::inspect;
@@ -13,7 +13,7 @@ use crate::console::pages::inspect;
 #[test]
 fn a_reported_caller_is_marked_on_the_next_call_and_one_click_undoes_a_block() {
     crate::run(async {
-        let scene = start_mesh(&["fra1"]).await?;
+        let scene = start_small_mesh(2).await?;
         let mesh = &scene.mesh;
         let mut desk = init(mesh).await?;
         desk.connect(mesh, HOTLINE).await?;

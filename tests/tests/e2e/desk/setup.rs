@@ -8,7 +8,7 @@ use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use chaos::wait::eventually;
 use serde_json::{Value, json};
 use tests::console::{go, shows};
-use tests::desk::{Api, CUSTOMER, Callers, HOTLINE, TIMEOUT, init, start_mesh, start_tryton};
+use tests::desk::{Api, CUSTOMER, Callers, HOTLINE, TIMEOUT, init, start_small_mesh, start_tryton};
 
 use super::page::{PAGES, click, fill, open, submit};
 use crate::console::pages::{inspect, visit};
@@ -18,7 +18,7 @@ use crate::run;
 #[test]
 fn a_new_deployment_shows_the_erp_records_asks_the_survey_and_erases() {
     run(async {
-        let scene = start_mesh(&["fra1"]).await?;
+        let scene = start_small_mesh(2).await?;
         let mesh = &scene.mesh;
         let mut desk = init(mesh).await?;
         desk.connect(mesh, HOTLINE).await?;

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tests::console::{self, go, shows};
 use tests::desk::widget::{FRAME, open_widget, type_into, widget_shows, write};
 use tests::desk::{Api, CHAT_SECRET, CUSTOMER, HOTLINE, TIMEOUT};
-use tests::desk::{init, start_mesh, write_in_chat};
+use tests::desk::{init, start_small_mesh, write_in_chat};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -116,7 +116,7 @@ struct Setup {
 
 impl Setup {
     async fn start() -> Result<Self> {
-        let mesh = start_mesh(&["fra1"]).await?.mesh;
+        let mesh = start_small_mesh(1).await?.mesh;
         let mut desk = init(&mesh).await?;
         desk.connect(&mesh, HOTLINE).await?;
         desk.put("channel web", "chat", CHAT_SECRET, |text| text).await?;

@@ -5,7 +5,7 @@ use chaos::lab::desk::Desk;
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use serde_json::json;
 use tests::console::{check_on_phone, go, has_loaded, shows};
-use tests::desk::{Api, CHAT_SECRET, HOTLINE, init, start_mesh, write_in_chat};
+use tests::desk::{Api, CHAT_SECRET, HOTLINE, init, start_small_mesh, write_in_chat};
 use tests::scene::Scene;
 
 use super::page::{click, fill, open, open_row, press, submit};
@@ -54,7 +54,7 @@ async fn await_text(page: &Page, text: &str) -> Result<()> {
 }
 
 async fn start_desk() -> Result<(Scene, Desk)> {
-    let scene = start_mesh(&["fra1"]).await?;
+    let scene = start_small_mesh(2).await?;
     let mut desk = init(&scene.mesh).await?;
     desk.connect(&scene.mesh, HOTLINE).await?;
     desk.put("channel web", "chat", CHAT_SECRET, |text| text).await?;

@@ -29,6 +29,7 @@ const MENU: &str = "languages = ['en']\nsteps.start = { queue = 'sales', calenda
 fn administrators_change_only_their_own_telephony_and_can_undo_it() {
     crate::run(async {
         let plan = |plan: &mut Topology| {
+            plan.pops.truncate(2);
             plan.browsers = true;
             plan.apps.children = vec!["fra1".into()];
         };

@@ -5,7 +5,7 @@ use chaos::lab::Node;
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use chaos::wait::eventually;
 use tests::console::{self, go, shows};
-use tests::desk::{Api, HOTLINE, TIMEOUT, init, start_mesh};
+use tests::desk::{Api, HOTLINE, TIMEOUT, init, start_small_mesh};
 
 use super::diagnosis::await_doctor;
 use super::page::{await_status, click, open};
@@ -65,7 +65,7 @@ pub(crate) async fn take_test_call(agent: &Page, caller: &Page) -> Result<()> {
 #[test]
 fn a_new_administrator_answers_a_test_call_without_a_number_and_is_told_of_outages() {
     run(async {
-        let mut scene = start_mesh(&["fra1"]).await?;
+        let mut scene = start_small_mesh(1).await?;
         let mesh = &scene.mesh;
         let mut desk = init(mesh).await?;
         let lines = desk.instructions.lines().filter(|line| !line.contains("numbers allocate"));

@@ -8,7 +8,7 @@ use chaos::peers::browser::{BrowserOptions, Engine};
 use chaos::wait::eventually;
 use serde_json::json;
 use tests::console::{go, shows};
-use tests::desk::{Api, CUSTOMER, HOTLINE, TIMEOUT, init, start_mesh};
+use tests::desk::{Api, CUSTOMER, HOTLINE, TIMEOUT, init, start_small_mesh};
 
 use super::blending::await_card;
 use super::page::{allow_dialling, choose_in_user_menu, click, fill, open, open_row, submit};
@@ -41,7 +41,7 @@ async fn restart_node(mesh: &mut Mesh) -> Result<()> {
 #[test]
 fn an_uploaded_prompt_plays_without_desk_and_the_voicemail_reaches_the_inbox() {
     run(async {
-        let mut mesh = start_mesh(&["fra1"]).await?.mesh;
+        let mut mesh = start_small_mesh(2).await?.mesh;
         let mut desk = init(&mesh).await?;
         desk.serve().await?;
         allow_dialling(&Api::new(&desk).await?, "+49").await?;

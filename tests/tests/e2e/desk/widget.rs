@@ -9,7 +9,7 @@ use serde_json::json;
 use tests::console;
 use tests::desk::mail::MailServer;
 use tests::desk::widget::{FRAME, type_into, widget_shows, write};
-use tests::desk::{Api, HOTLINE, init, serve_http, start_mesh};
+use tests::desk::{Api, HOTLINE, init, serve_http, start_small_mesh};
 
 use crate::console::pages::{inspect, load_axe};
 use crate::run;
@@ -22,7 +22,7 @@ const LAUNCHER: &str = "document.querySelector('#voxmesh-chat')";
 #[test]
 fn a_closed_widget_takes_an_address_and_the_answer_by_mail_stays_out_of_it() {
     run(async {
-        let scene = start_mesh(&["fra1"]).await?;
+        let scene = start_small_mesh(1).await?;
         let mut desk = init(&scene.mesh).await?;
         open_only_in_three_days(&desk)?;
         desk.connect(&scene.mesh, HOTLINE).await?;
